@@ -85,7 +85,7 @@ def render() -> str:
     """Return the whole page."""
     sections = [section for parser in parsers() for section in _sections(parser, "##", help="")]
     shared_rows = _shared_rows(sections)
-    head = HEAD.format(read_only=", ".join(f"`{command}`" for command in main.READ_ONLY))
+    head = HEAD.format(read_only=", ".join(f"`{command}`" for command in main.READ_ONLY_COMMANDS))
     blocks = ["\n".join((head, *shared_rows))]
     for section in sections:
         blocks.extend(_blocks(section, shared_rows))

@@ -110,7 +110,7 @@ def given_values(arguments: argparse.Namespace, names: Iterable[str]) -> dict[st
 
 def absolute_path(text: str) -> str:
     """Parse a flag that names a file; empty stays empty."""
-    return text and str(data_dirs.resolve(text))
+    return str(data_dirs.resolve(text)) if text else ""
 
 
 def cluster_name(arguments: argparse.Namespace) -> str:
@@ -134,7 +134,8 @@ def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
     running. If both clusters exist and are stopped, the default cluster stays selected.
     """
     flags = ("name", "data_dir", "kubeconfig", "context")
-    if any(getattr(arguments, flag, "") for flag in flags) or _is_running(data_dirs.home()):
+    is_selected_by_flag = any(getattr(arguments, flag, "") for flag in flags)
+    if is_selected_by_flag or _is_running(data_dirs.home()):
         return False
     from pybernetes.cluster import current
 
@@ -204,7 +205,8 @@ def without_selection(words: Sequence[str]) -> list[str]:
     parser = argparse.ArgumentParser(add_help=False)
     for flag in ("--name", "--data-dir"):
         parser.add_argument(flag)
-    return parser.parse_known_args(words)[1]
+    _, other_words = parser.parse_known_args(words)
+    return other_words
 
 
 def sudo_hint(arguments: argparse.Namespace) -> str:

@@ -74,7 +74,9 @@ def _build(arguments: argparse.Namespace) -> int:
     else:
         run_build(arguments, build_for_user)
         if not docker_flags.is_quiet(arguments):
-            _report("No cluster has it yet: use `pybernetes load` or `kind load docker-image`.")
+            _print_to_stderr(
+                "No cluster has it yet: use `pybernetes load` or `kind load docker-image`."
+            )
     return 0
 
 
@@ -104,7 +106,7 @@ def run_build(
     started_s = time.monotonic()
     if sys.getfilesystemencoding() != "utf-8":  # names and commands would change their meaning
         raise ClusterError("a build needs a UTF-8 locale; set LC_ALL=C.UTF-8")
-    names = _names(arguments)
+    names = _qualified_tags(arguments)
     if not (names or archive):
         raise ClusterError("name the image for your pods, as in `pybernetes build -t shop:dev .`")
     for platforms in arguments.platform:
@@ -115,18 +117,20 @@ def run_build(
     context = data_dirs.expand(arguments.context)
     if not context.is_dir():
         raise ClusterError(f"the context {arguments.context} is not a directory")
-    file = data_dirs.expand(arguments.file) if arguments.file else _default_dockerfile(context)
+    dockerfile_path = (
+        data_dirs.expand(arguments.file) if arguments.file else _default_dockerfile(context)
+    )
     id_file = _writable_file("--iidfile", arguments.iidfile) if arguments.iidfile else None
     for warning in docker_flags.warnings(arguments):
-        _report(warning)
+        _print_to_stderr(warning)
     try:
-        request = _request(arguments, context, file)
-        signal.signal(signal.SIGTERM, _interrupt)
-        with _output(is_quiet=docker_flags.is_quiet(arguments)) as report:
+        request = _read_request(arguments, context, dockerfile_path)
+        signal.signal(signal.SIGTERM, _raise_interrupt)
+        with _output_reporter(is_quiet=docker_flags.is_quiet(arguments)) as report:
             job = BuildJob(request=request, names=names, always_pull=arguments.pull, report=report)
             image_id = build(job)
     except BuildError as error:
-        place = f"{file}:{error.line}" if error.line else file
+        place = f"{dockerfile_path}:{error.line}" if error.line else dockerfile_path
         raise ClusterError(f"{place}: {error}") from error
     if id_file:
         id_file.write_text(image_id)
@@ -143,14 +147,14 @@ def _default_dockerfile(context: Path) -> Path:
     return next(filter(Path.exists, candidates), candidates[0])
 
 
-def _names(arguments: argparse.Namespace) -> list[str]:
+def _qualified_tags(arguments: argparse.Namespace) -> list[str]:
     """Return the fully qualified names of --tag. Raises ClusterError."""
-    from pybernetes.engine.core.references import parse
+    from pybernetes.engine.core import references
 
     names = []
     for tag in arguments.tag:
         with _errors_about(f"--tag {tag}"):
-            name = parse(tag)
+            name = references.parse(tag)
             if name.digest:
                 raise ValueError("a name cannot have a digest")
             names.append(str(name))
@@ -158,47 +162,48 @@ def _names(arguments: argparse.Namespace) -> list[str]:
 
 
 @contextmanager
-def _output(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
+def _output_reporter(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
     """Yield a function that takes each line of output. A quiet build prints only on failure."""
     from pybernetes.engine.builder.core.errors import BuildError
 
     if not is_quiet:
-        yield _report
+        yield _print_to_stderr
         return
     lines: deque[str] = deque(maxlen=QUIET_LINES_MAX)
     try:
         yield lines.append
     except (BuildError, ClusterError, OSError):
         for line in lines:
-            _report(line)
+            _print_to_stderr(line)
         raise
 
 
-def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Request":
+def _read_request(arguments: argparse.Namespace, context: Path, dockerfile_path: Path) -> "Request":
     """Read the Dockerfile, the ignore rules and the secrets, and return the builder's input."""
-    from pybernetes.engine.builder.core.dockerfile import decode_lines, parse
+    from pybernetes.engine.builder.core import dockerfile
     from pybernetes.engine.builder.core.patterns import IgnoreRules
     from pybernetes.engine.builder.workspace import Request
 
-    candidates = (Path(f"{file}.dockerignore"), context / ".dockerignore")
+    candidates = (Path(f"{dockerfile_path}.dockerignore"), context / ".dockerignore")
     ignore_file = next(filter(os.path.exists, candidates), None)
     with _errors_about(str(ignore_file)):
-        lines = decode_lines(_read(ignore_file)) if ignore_file else []
+        lines = dockerfile.decode_lines(_read_small_file(ignore_file)) if ignore_file else []
         ignored = IgnoreRules(line for line in lines if not line.startswith("#"))
+    source = Path("/dev/stdin") if arguments.file == "-" else dockerfile_path
     return Request(
-        dockerfile=parse(_read(Path("/dev/stdin") if arguments.file == "-" else file)),
+        dockerfile=dockerfile.parse(_read_small_file(source)),
         context=context,
         ignored=ignored,
         hidden=(data_dirs.home(), data_dir(arguments)),  # never a part of the build context
         target=arguments.target,
-        build_args=dict(_build_args(arguments.build_arg)),
-        labels=dict(_labels(arguments.label)),
-        secrets=dict(_secrets(arguments.secret)),
+        build_args=dict(_parse_build_args(arguments.build_arg)),
+        labels=dict(_parse_labels(arguments.label)),
+        secrets=dict(_read_secrets(arguments.secret)),
         uses_cache=not arguments.no_cache,
     )
 
 
-def _build_args(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
+def _parse_build_args(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield the name and value of each --build-arg. A bare name takes the environment's value."""
     for text in texts:
         name, has_value, value = text.partition("=")
@@ -208,7 +213,7 @@ def _build_args(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
             yield name, os.environ[name]
 
 
-def _labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
+def _parse_labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
     for text in texts:
         name, _, value = text.partition("=")
         if not name:
@@ -216,7 +221,7 @@ def _labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
         yield name, value
 
 
-def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
+def _read_secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
     """Yield the ID and content of each --secret. Raises ClusterError."""
     from pybernetes.engine.builder.core.mounts import parse_options
 
@@ -239,7 +244,7 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
         if variable:
             yield id, os.environb[variable.encode()]
         else:
-            yield id, _read(data_dirs.expand(source or id))
+            yield id, _read_small_file(data_dirs.expand(source or id))
 
 
 def archive_path(arguments: argparse.Namespace) -> Path | None:
@@ -272,7 +277,7 @@ def _writable_file(flag: str, text: str) -> Path:
     return path
 
 
-def _read(path: Path) -> bytes:
+def _read_small_file(path: Path) -> bytes:
     with path.open("rb") as file:
         data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
@@ -289,7 +294,7 @@ def _errors_about(subject: str) -> Iterator[None]:
         raise ClusterError(f"{subject}: {error}") from error
 
 
-def _interrupt(_number: int, frame: FrameType | None) -> None:
+def _raise_interrupt(_number: int, frame: FrameType | None) -> None:
     """Handle SIGTERM like Ctrl-C, so that the build cleans up, even if SIGINT is ignored."""
     handler = signal.getsignal(signal.SIGINT)
     if not callable(handler):
@@ -297,5 +302,5 @@ def _interrupt(_number: int, frame: FrameType | None) -> None:
     handler(signal.SIGINT, frame)
 
 
-def _report(line: str) -> None:
+def _print_to_stderr(line: str) -> None:
     print(line, file=sys.stderr, flush=True)

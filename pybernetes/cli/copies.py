@@ -21,9 +21,9 @@ from pybernetes.operations import activity
 from pybernetes.operations.backup import locations
 from pybernetes.operations.up import bring_up
 
-SETTLE_S = 5.0
+SETTLE_TIMEOUT_S = 5.0
 """How long to wait for Services to route to the Ready pods. A busy cluster may never settle."""
-NAMED_MAX = 10
+PODS_NAMED_MAX = 10
 """The most pods that a message lists by name."""
 DESCRIPTORS_MAX = 253
 """The most file descriptors that Linux passes in one message."""
@@ -39,15 +39,15 @@ def start_copy(
     if not arguments.archive:
         raise ClusterError("--from: Required value")
     activity.doing("verifying and unpacking the archive")
-    pods, reserved = _unpack_in_child(
+    ready_pods, reserved = _unpack_in_child(
         directory, name, overrides, locations.parse(arguments.archive)
     )
     activity.doing("starting the cluster")
-    until_s = time.monotonic() + arguments.timeout
+    deadline_s = time.monotonic() + arguments.timeout
     spec = bring_up(
         directory, name, overrides, arguments.timeout, arguments.owner, reserved=reserved
     )
-    _wait_for_pods(spec, pods, until_s)
+    _wait_for_pods(spec, ready_pods, deadline_s)
     return spec
 
 
@@ -70,48 +70,48 @@ def _unpack_in_child(
         parent_end.close()
         parts.end_with_parent(child_end.fileno())  # kills this child if the parent dies
         try:
-            result: object
-            result, reservations = copying.create(directory, name, overrides, location)
+            pods_or_error: object
+            pods_or_error, reservations = copying.create(directory, name, overrides, location)
         except (ClusterError, OSError, KeyboardInterrupt) as error:
-            result = error
+            pods_or_error = error
             reservations = []
         with suppress(BrokenPipeError):  # the parent was interrupted
             # Descriptors can only be sent along with data, hence the one dummy byte.
             socket.send_fds(
                 child_end, [b"\0"], [reservation.fileno() for reservation in reservations]
             )
-            child_end.sendall(pickle.dumps(result))
+            child_end.sendall(pickle.dumps(pods_or_error))
         return 0
 
     with child_end:
         pid = forks.fork(unpack_and_report)
     try:
-        with parent_end, parent_end.makefile("rb") as rest:
+        with parent_end, parent_end.makefile("rb") as reader:
             # While the child unpacks, import the cluster's programs. The supervisor, which runs
             # them, is later forked from this process, and so finds them already imported.
             gc.disable()  # as the supervisor does
             for program in programs.MODULES:
                 programs.load(program)
             _, descriptors, _, _ = socket.recv_fds(parent_end, 1, DESCRIPTORS_MAX)
-            response = rest.read()
+            response = reader.read()
     finally:
         code = forks.wait(pid)  # after Ctrl-C, this lets the child remove the data directory
     if code:
         raise ClusterError(f"--from: unpacking the archive ended with {code}")
-    result = pickle.loads(response)
-    if isinstance(result, BaseException):
-        raise result
+    pods_or_error = pickle.loads(response)
+    if isinstance(pods_or_error, BaseException):
+        raise pods_or_error
     for descriptor in descriptors:
         os.set_inheritable(descriptor, False)
-    return result, [socket.socket(fileno=descriptor) for descriptor in descriptors]
+    return pods_or_error, [socket.socket(fileno=descriptor) for descriptor in descriptors]
 
 
-def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s: float) -> None:
+def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], deadline_s: float) -> None:
     """Wait until these pods are Ready, finished or deleted. Raises ClusterError."""
     waiting = set(pods)
     try:
         if waiting:
-            asyncio.run(_watch_until_started(spec, waiting, until_s - time.monotonic()))
+            asyncio.run(_watch_until_started(spec, waiting, deadline_s - time.monotonic()))
     except TimeoutError:
         names = _format_pods(waiting)
         raise ClusterError(
@@ -120,8 +120,8 @@ def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s
 
 
 def _format_pods(pods: Collection[tuple[str, str]]) -> str:
-    more = f" and {len(pods) - NAMED_MAX} more" if len(pods) > NAMED_MAX else ""
-    return ", ".join(sorted(map("/".join, pods))[:NAMED_MAX]) + more
+    more = f" and {len(pods) - PODS_NAMED_MAX} more" if len(pods) > PODS_NAMED_MAX else ""
+    return ", ".join(sorted(map("/".join, pods))[:PODS_NAMED_MAX]) + more
 
 
 async def _watch_until_started(
@@ -159,4 +159,4 @@ async def _watch_until_started(
             # Wait until the cluster's components, including the Service proxy, have no pending
             # work. Blocked work, such as a pod in back-off, does not count.
             components = await components_of(spec, stack)
-            await components.settle(SETTLE_S, ignore_blocked=True)
+            await components.settle(SETTLE_TIMEOUT_S, ignore_blocked=True)

@@ -34,8 +34,12 @@ if TYPE_CHECKING:
 NODE_CPU = "256"
 NODE_MEMORY = "1Ti"
 BAR_CELLS = 20
-PLAIN_LINES = 10
+PROGRESS_STEPS = 10
 """Without a terminal, progress is printed this many times, and once more for each finding."""
+EXIT_NO_FINDINGS = 0
+EXIT_FINDINGS = 1
+EXIT_CANNOT_EXPLORE = 2
+EXIT_INCOMPLETE = 3
 _ERASE_LINE = "\r\x1b[K"
 
 
@@ -72,7 +76,7 @@ def add_command(commands: Commands) -> None:
         action="append",
         help=help,
     )
-    _add_options(parser)
+    _add_engine_options(parser)
 
 
 def _parse_variable(text: str) -> tuple[str, str]:
@@ -82,7 +86,7 @@ def _parse_variable(text: str) -> tuple[str, str]:
     return name, value
 
 
-def _add_options(parser: argparse.ArgumentParser) -> None:
+def _add_engine_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
 
     def option(flag: str, metavar: str, help: str, dest: str = "", **settings: Any) -> None:
@@ -114,7 +118,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     )
     option("--faults", "KINDS", help, action="extend", type=lambda text: text.split(","))
     help = "run only the plan of this name; * is a wildcard; can be repeated"
-    option("--plan", "NAME", help, "plans", action="append")
+    option("--plan", "NAME", help, dest="plans", action="append")
     option("--shard", "N/TOTAL", "run only one part of the plans, such as 2/4")
     duration("--time-limit", "time_limit_s", "stop after this time (default 600)")
     help = "longest time that the operator takes to retry (default 5; 60 for kopf)"
@@ -131,17 +135,17 @@ def _explore(arguments: argparse.Namespace) -> int:
     from pybernetes.testbed import junit
     from pybernetes.testbed.explore.scenario import ExploreError
 
-    name = arguments.scenario
-    file = arguments.junit
+    scenario_name = arguments.scenario
+    junit_file = arguments.junit
     try:
         # Write a placeholder first: a bad path then fails early, and no older report survives.
-        if file:
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_bytes(junit.of_error(name, "the exploration was interrupted"))
+        if junit_file:
+            junit_file.parent.mkdir(parents=True, exist_ok=True)
+            junit_file.write_bytes(junit.of_error(scenario_name, "the exploration was interrupted"))
         report = _run_exploration(arguments)
         print(report.text)
-        if file:
-            file.write_bytes(junit.of_report(name, report))
+        if junit_file:
+            junit_file.write_bytes(junit.of_report(scenario_name, report))
         return exit_code(report, must_complete=arguments.fail_incomplete)
     except (ValueError, ExploreError, ClusterError) as error:
         message = str(error)
@@ -151,21 +155,20 @@ def _explore(arguments: argparse.Namespace) -> int:
         else:
             message = f"internal error\n{traceback.format_exc().rstrip()}"
     print(f"pybernetes: {message}", file=sys.stderr)
-    if file:
+    if junit_file:
         with suppress(OSError):  # reported above
-            file.write_bytes(junit.of_error(name, message))
-    return 2
+            junit_file.write_bytes(junit.of_error(scenario_name, message))
+    return EXIT_CANNOT_EXPLORE
 
 
 def exit_code(report: "Report", *, must_complete: bool) -> int:
-    """Return 1 for findings; 3 if a plan failed to run, or is untried despite `must_complete`.
-
-    Otherwise return 0.
-    """
+    """Return the exit code for a report. With `must_complete`, an untried plan is a failure."""
     if report.findings:
-        return 1
+        return EXIT_FINDINGS
     has_errors = any(result.outcome is Outcome.ERROR for result in report.results)
-    return 3 if has_errors or (must_complete and not report.is_complete) else 0
+    if has_errors or (must_complete and not report.is_complete):
+        return EXIT_INCOMPLETE
+    return EXIT_NO_FINDINGS
 
 
 def _run_exploration(arguments: argparse.Namespace) -> "Report":
@@ -229,12 +232,12 @@ def _operator_command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[s
 def replay_command(words: Sequence[str], plan: str) -> str:
     """Return the command line of an exploration, but for one plan and without a JUnit file."""
     # This parser consumes the flags to drop, and leaves all other words as unknown.
-    dropped = argparse.ArgumentParser(add_help=False)
-    end = words.index("--")
+    dropping_parser = argparse.ArgumentParser(add_help=False)
+    separator_index = words.index("--")
     for flag in ("--plan", "--shard", "--junit"):
-        dropped.add_argument(flag)
-    _, kept = dropped.parse_known_args(words[:end])
-    return shlex.join(("pybernetes", *kept, "--plan", plan, *words[end:]))
+        dropping_parser.add_argument(flag)
+    _, kept_words = dropping_parser.parse_known_args(words[:separator_index])
+    return shlex.join(("pybernetes", *kept_words, "--plan", plan, *words[separator_index:]))
 
 
 class Display:
@@ -266,7 +269,7 @@ class Display:
             self._write(_ERASE_LINE + line[: columns - 1])
             return
         # Print a line only when another tenth of the plans is done, or the findings have changed.
-        stage = (PLAIN_LINES * done // total, progress.findings) if total else ()
+        stage = (PROGRESS_STEPS * done // total, progress.findings) if total else ()
         if stage != self._logged_stage:
             self._logged_stage = stage
             self._write(f"{text}\n")

@@ -30,7 +30,7 @@ def add_command(commands: Commands) -> None:
         "List or remove images. These are the images of a cluster that uses the process runtime"
         " and, unless a flag selects a cluster, those that you have built without one."
     )
-    parser = commands.add_for_cluster("images", _images, help)
+    parser = commands.add_for_cluster("images", _list, help)
     parser.set_defaults(subcommand="list")
     subcommands = Commands(parser, required=False)
     help = "Remove images. Running containers are not affected."
@@ -49,7 +49,7 @@ def add_command(commands: Commands) -> None:
     prune.set_defaults(subcommand="prune", removes=True)
 
 
-def _images(arguments: argparse.Namespace) -> int:
+def _list(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.stored_images import space_of
 
     stores = _open_stores(arguments)

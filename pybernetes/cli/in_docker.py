@@ -24,9 +24,9 @@ from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux import IS_LINUX
 from pybernetes.operations.backup import locations
 from pybernetes.operations.backup.destinations import Directory
-from pybernetes.operations.in_docker import container as containers
 from pybernetes.operations.in_docker import engine, image, ports
-from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
+from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed, name_of
+from pybernetes.operations.in_docker.container import of as container_of
 from pybernetes.operations.purge import purge
 
 from . import backup, build, docker_flags, images, in_docker_up, logs
@@ -39,60 +39,62 @@ from .arguments import (
 )
 from .load import print_note
 
-ON_HOST = ("env", "kubeconfig", "console")
+HOST_COMMANDS = ("env", "kubeconfig", "console")
 """Commands that need only the host's copies of the cluster's files, and the forwarded ports."""
-NO_FORWARDER = "The cluster's ports are not forwarded to this machine; run `pybernetes up`."
+NO_FORWARDER_MESSAGE = "The cluster's ports are not forwarded to this machine; run `pybernetes up`."
 
 
 def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
     """Run the command that was parsed from `argv`; return its exit code. Raises ClusterError."""
-    name = argv[0]
+    command_name = argv[0]
     directory = data_dir(arguments)
     if not data_dirs.is_in_docker(directory) and load(directory) is not None:
         raise ClusterError(
             f"--in-docker: the cluster in {directory} does not run in Docker; create another with"
             " --name, or delete this one with `pybernetes down --purge`"
         )
-    if name == "env" and arguments.store:
+    if command_name == "env" and arguments.store:
         raise ClusterError("--store is not supported for a cluster in Docker")
-    uses_own_kubeconfig = name == "why" and (arguments.kubeconfig is not None or arguments.context)
-    container = containers.of(directory)
+    uses_own_kubeconfig = command_name == "why" and (
+        arguments.kubeconfig is not None or arguments.context
+    )
+    container = container_of(directory)
     try:
-        if name in ON_HOST or uses_own_kubeconfig:
+        if command_name in HOST_COMMANDS or uses_own_kubeconfig:
             return int(arguments.command(arguments))  # the command's ordinary implementation
-        if name == "up":
+        if command_name == "up":
             in_docker_up.up(container, arguments)
             return 0
-        if name == "restore":
+        if command_name == "restore":
             in_docker_up.restore(container, arguments)
             return 0
-        if name not in HANDLERS:
-            raise ClusterError(f"`{name}` is not supported for a cluster in Docker")
+        if command_name not in HANDLERS:
+            raise ClusterError(f"`{command_name}` is not supported for a cluster in Docker")
         engine.require()  # raises if Docker is unusable
-        command = without_selection(argv)  # drops --name and --data-dir
-        return HANDLERS[name](container, arguments, command) or 0
+        inner_argv = without_selection(argv)  # drops --name and --data-dir
+        return HANDLERS[command_name](container, arguments, inner_argv) or 0
     except Failed as failure:  # a command in the container failed, and has printed why
         return failure.code
 
 
-def _run_in_container(container: Container, _: argparse.Namespace, command: list[str]) -> None:
+def _run_in_container(container: Container, _: argparse.Namespace, inner_argv: list[str]) -> None:
     """Run a command in the container. A stopped container is started just for this command."""
     with container.started():
-        container.run(command)
+        container.run(inner_argv)
 
 
-def _doctor(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+def _doctor(container: Container, arguments: argparse.Namespace, inner_argv: list[str]) -> int:
     if not container.is_running():  # check only the host, as if it had no cluster
         from pybernetes.operations.doctor import report
 
         return report.run(None, arguments.outside, as_json=arguments.json)
-    container.run(command)
+    container.run(inner_argv)
     if not run_dir.locked_by(container.directory / "run"):  # the forwarder holds this lock
-        raise ClusterError(NO_FORWARDER)
+        raise ClusterError(NO_FORWARDER_MESSAGE)
     return 0
 
 
-def _status(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+def _status(container: Container, arguments: argparse.Namespace, inner_argv: list[str]) -> int:
     """Print the cluster's own status, and add the container's name and its forwarded ports."""
     if not container.is_running():
         print("The cluster is down.")
@@ -100,29 +102,33 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
     output = ""
     code = 0
     try:
-        for line in container.lines(command):
+        for line in container.lines(inner_argv):
             output += line
     except Failed as failure:
         code = failure.code
     is_forwarding = run_dir.locked_by(container.directory / "run") is not None
-    moved = ports.moved(container.directory) if is_forwarding else {}
+    moved_ports = ports.moved(container.directory) if is_forwarding else {}
     if arguments.json and output.startswith("{"):
-        docker = {"container": container.name, "forwarding": is_forwarding, "moved_ports": moved}
-        print(json.dumps({**json.loads(output), "docker": docker}))
+        docker_status = {
+            "container": container.name,
+            "forwarding": is_forwarding,
+            "moved_ports": moved_ports,
+        }
+        print(json.dumps({**json.loads(output), "docker": docker_status}))
     else:
         print(f"{output}Container:    {container.name}")
-        for port, substitute in moved.items():
+        for port, substitute in moved_ports.items():
             print(f"Port {port} is not available on this machine; use {LOOPBACK}:{substitute}.")
         if not is_forwarding:
-            print(hints.for_cluster(NO_FORWARDER, container.directory))
+            print(hints.for_cluster(NO_FORWARDER_MESSAGE, container.directory))
     if code:
         return code
     return 0 if is_forwarding else 1
 
 
-def _logs(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+def _logs(container: Container, arguments: argparse.Namespace, inner_argv: list[str]) -> int:
     if arguments.follow and container.is_running():
-        with container.attach(command) as process:
+        with container.attach(inner_argv) as process:
             while process.poll() is None:
                 logs.pause()
         # Following never ends by itself, so either the container stopped or the command failed.
@@ -177,8 +183,8 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
     return 0
 
 
-def _images(container: Container, arguments: argparse.Namespace, command: list[str]) -> None:
-    _run_in_container(container, arguments, command)
+def _images(container: Container, arguments: argparse.Namespace, inner_argv: list[str]) -> None:
+    _run_in_container(container, arguments, inner_argv)
     if not IS_LINUX:
         return
     # The host has the build cache and the user's own images.
@@ -226,8 +232,8 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
         from pybernetes.operations import local_images
 
         is_archive = local_images.is_archive(path)
-        if not is_archive and (image := local_images.choose(source, None, print_note)):
-            with local_images.temporary_archive(image) as saved, saved.open("rb") as file:
+        if not is_archive and (local_image := local_images.choose(source, None, print_note)):
+            with local_images.temporary_archive(local_image) as saved, saved.open("rb") as file:
                 shutil.copyfileobj(file, archive)
             return
     if path.is_dir():
@@ -240,7 +246,7 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
-    spec = replace(existing_cluster(arguments), name=containers.name_of(container.directory))
+    spec = replace(existing_cluster(arguments), name=name_of(container.directory))
     location, name = backup.archive_location(spec, arguments.destination or os.curdir)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
@@ -266,6 +272,4 @@ HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | N
     "load": _load,
     "backup": _backup,
 }
-"""The handler of each command. It gets the command line for the container, and may return an exit
-code.
-"""
+"""The handler of each command. It may return an exit code."""

@@ -39,18 +39,18 @@ from pybernetes.operations.in_docker.container import HOST_FILES, Container, Fai
 
 from .up import IS_UP, announce
 
-FIXED = {
+FIXED_SETTINGS = {
     "runtime": "process",
     "images": "always",
     "api_address": LOOPBACK,
     "rootless_network": ISOLATED,
 }
 """The settings that have the same value in every cluster in Docker."""
-PASSED_ON = tuple(name for name, setting in SETTINGS.items() if setting.works_in_docker)
+CONTAINER_SETTINGS = tuple(name for name, setting in SETTINGS.items() if setting.works_in_docker)
 """The settings that `up` passes to the container."""
-FILES = tuple(name for name in PASSED_ON if SETTINGS[name].syntax is Syntax.FILE)
+FILE_SETTINGS = tuple(name for name in CONTAINER_SETTINGS if SETTINGS[name].syntax is Syntax.FILE)
 """The settings that name a file on the host, which must be copied into the container."""
-HANDLED = (
+HANDLED_ARGUMENTS = (
     "command",
     "name",
     "data_dir",
@@ -72,11 +72,12 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
     overrides = {}
     for name, value in vars(arguments).items():
         flag = FLAG_NAMES.get(name) or flag_of(name)
-        if name in PASSED_ON and value is not None:
+        is_given = value is not None and value is not False
+        if name in CONTAINER_SETTINGS and value is not None:
             overrides[name] = value
-        elif name in FIXED and value not in (None, FIXED[name]):
-            raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED[name]}")
-        elif name not in (*FIXED, *HANDLED) and value is not None and value is not False:
+        elif name in FIXED_SETTINGS and value not in (None, FIXED_SETTINGS[name]):
+            raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED_SETTINGS[name]}")
+        elif name not in (*FIXED_SETTINGS, *HANDLED_ARGUMENTS) and is_given:
             raise ClusterError(f"{flag} is not supported for a cluster in Docker")
     _refuse_host_paths_in_variables()
     return overrides
@@ -127,7 +128,9 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     was_down = not container.is_running()
     if was_down:
         stop_forwarder(directory)
-        overrides |= FIXED | _host_ports(directory, saved, overrides.get("api_port"), ingress)
+        overrides |= FIXED_SETTINGS | _choose_host_ports(
+            directory, saved, overrides.get("api_port"), ingress
+        )
     elif ingress == container.ingress == "auto":
         # The running cluster knows only the ports that were chosen for "auto" on the host.
         overrides.pop("ingress", None)
@@ -136,9 +139,10 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         options = [f"--timeout={arguments.timeout}"]
         if arguments.force:
             options.append("--force")
-        _run(container, ["up", *options, *format_flags(overrides)])
+        _run_until_up(container, ["up", *options, *format_flags(overrides)])
         replace(container, ingress=ingress).save()
-        spec = _forward(container, has_changed=bool(overrides.keys() & {"api_port", "context"}))
+        changes_kubeconfig = "api_port" in overrides or "context" in overrides
+        spec = _ensure_forwarder(container, must_restart=changes_kubeconfig)
     announce(spec, started_s)
 
 
@@ -150,12 +154,12 @@ def _copy_files(
     Files that an earlier `up` named are copied again, to the same path: HOST_FILES followed by the
     path on the host.
     """
-    for name in FILES:
+    for name in FILE_SETTINGS:
         earlier = getattr(saved, name, "")
         if earlier.startswith(HOST_FILES) and name not in overrides:
             with suppress(FileNotFoundError):  # the last copy stays in use
                 container.copy(earlier.removeprefix(HOST_FILES))
-    return {name: container.copy(overrides[name]) for name in FILES if overrides.get(name)}
+    return {name: container.copy(overrides[name]) for name in FILE_SETTINGS if overrides.get(name)}
 
 
 def restore(container: Container, arguments: argparse.Namespace) -> None:
@@ -172,25 +176,25 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
             f"{directory}: this cluster is running; stop it with `pybernetes down` first"
         )
     stop_forwarder(directory)
-    host_ports = _host_ports(
+    host_ports = _choose_host_ports(
         directory, data_dirs.mirrored(directory), overrides.get("api_port"), ingress="off"
     )
     overrides |= {
         "api_port": host_ports["api_port"],
         "api_address": LOOPBACK,
-        "runtime": FIXED["runtime"],
+        "runtime": FIXED_SETTINGS["runtime"],
     }
     options = [f"--timeout={arguments.timeout}", *format_flags(overrides)]
     if arguments.copy:
         options.append("--copy")
     with _starting(container, was_down=True):
         with container.temporary(container.copy(location)) as archive:
-            _run(container, ["restore", archive, *options])
-        spec = _forward(container, has_changed=True)
+            _run_until_up(container, ["restore", archive, *options])
+        spec = _ensure_forwarder(container, must_restart=True)
     announce(spec, started_s)
 
 
-def _host_ports(
+def _choose_host_ports(
     directory: Path, saved: ClusterSpec | None, api_port: int | None, ingress: str
 ) -> dict[str, Any]:
     """Return the API and Ingress ports of a cluster that is down. Raises ClusterError."""
@@ -198,17 +202,17 @@ def _host_ports(
     used_ports = {port for other in others for port in ports.reserved_ports(other)}
     if api_port is None:
         api_port = saved.api_port if saved else ports.choose(DEFAULTS.api_port, None, used_ports)
-    host_ports = ingress_ports.parse(ingress)
+    requested_ingress_ports = ingress_ports.parse(ingress)
     if not ports.is_free(api_port):
         raise _port_in_use("--api-port", api_port)
-    for port in host_ports.values():
+    for port in requested_ingress_ports.values():
         if not ports.is_free(port):
             raise _port_in_use("--ingress", port)
     if ingress == "auto":
-        earlier = ingress_ports.parse(saved.ingress) if saved else {}
+        earlier_ports = ingress_ports.parse(saved.ingress) if saved else {}
         used_ports.add(api_port)
         ingress = ",".join(
-            str(ports.choose(ingress_port, earlier.get(ingress_port), used_ports))
+            str(ports.choose(ingress_port, earlier_ports.get(ingress_port), used_ports))
             for ingress_port in (80, 443)
         )
     return {"api_port": api_port, "ingress": ingress}
@@ -234,7 +238,7 @@ def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
         raise
 
 
-def _run(container: Container, command: Sequence[str]) -> None:
+def _run_until_up(container: Container, command: Sequence[str]) -> None:
     """Run a command in the container, and print its output up to the success message.
 
     That message would come too early, because the ports are not forwarded yet.
@@ -247,10 +251,10 @@ def _run(container: Container, command: Sequence[str]) -> None:
             print(line, end="", flush=True)
 
 
-def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
+def _ensure_forwarder(container: Container, *, must_restart: bool) -> ClusterSpec:
     """Make the cluster reachable from the host, with a current kubeconfig; return its spec."""
     directory = container.directory
-    if has_changed or not run_dir.locked_by(directory / "run"):  # a forwarder holds this lock
+    if must_restart or not run_dir.locked_by(directory / "run"):  # a forwarder holds this lock
         stop_forwarder(directory)
         _start_forwarder(container)
     spec = data_dirs.mirrored(directory)

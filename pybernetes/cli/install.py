@@ -54,7 +54,7 @@ def _install(arguments: argparse.Namespace) -> int:
     if launch_record.living_owner is not None:
         raise ClusterError(f"this cluster stops with process {launch_record.owner} (`up --owner`)")
     local.require_member(spec)  # refuses a machine that is still joining, or has been removed
-    unit_file = service.find(directory) or _new_unit(spec)
+    unit_file = service.find(directory) or _new_unit_path(spec)
     unit.format_unit(sys.executable, directory)  # validate before writing any files
     if not arguments.force:
         # The store (etcd) must keep its quorum while this machine's member restarts.
@@ -81,7 +81,7 @@ def _install(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _new_unit(spec: ClusterSpec) -> Path:
+def _new_unit_path(spec: ClusterSpec) -> Path:
     """Return the path for a new systemd unit file.
 
     It is named after the cluster's kubeconfig context. If that name is taken or is no valid unit

@@ -24,7 +24,7 @@ from pybernetes.operations.up import bring_up
 from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
 from .setting_flags import add_setting
 
-REFUSED = 3
+EXIT_REFUSED = 3
 """Exit code of the fork that registers, if the cluster has not recorded the machine."""
 SPEC_FIELDS = (
     "machine",
@@ -40,11 +40,11 @@ SPEC_FIELDS = (
 
 
 def add_command(commands: Commands) -> None:
-    join = commands.add_for_cluster("join", _join, "Add this machine to a cluster.")
-    add = join.add_argument
+    parser = commands.add_for_cluster("join", _join, "Add this machine to a cluster.")
+    add = parser.add_argument
     help = f"a control-plane machine (default port {ports.MACHINES_PORT})"
-    add("server", type=_server, metavar="HOST[:PORT]", help=help)
-    add_exclusive = join.add_mutually_exclusive_group().add_argument
+    add("server", type=_parse_server, metavar="HOST[:PORT]", help=help)
+    add_exclusive = parser.add_mutually_exclusive_group().add_argument
     add_exclusive("--token", help="from `pybernetes token create`; not needed to rejoin")
     add_exclusive("--token-file", type=Path, metavar="FILE", help="a file with the token")
     add("--control-plane", action="store_true", help="run the control plane too, not only pods")
@@ -60,10 +60,10 @@ def add_command(commands: Commands) -> None:
     add_setting(add, "images", "as for `up` (default: as on HOST)")
     add_setting(add, "docker_login")
     add_setting(add, "provider_id")
-    add_timeout(join)
+    add_timeout(parser)
 
 
-def _server(text: str) -> tuple[str, int]:
+def _parse_server(text: str) -> tuple[str, int]:
     """Parse HOST[:PORT], which may be written as an https URL."""
     host, has_port, port = text.removeprefix("https://").removesuffix("/").partition(":")
     port = port if has_port else str(ports.MACHINES_PORT)
@@ -104,18 +104,17 @@ def _join(arguments: argparse.Namespace) -> int:
         host, port = arguments.server
         options = join.JoinOptions(host, port, token, arguments.timeout)
         try:
-            # `own_fields` are the settings that the cluster's reply must not override. A member
-            # that joins again keeps all of its own settings.
+            # The cluster's reply must not override the flags, or any setting of a rejoining member.
             own_fields = frozenset(overrides if is_new else SPEC_FIELDS)
             join.join(spec, options, own_fields)
         except (ClusterError, OSError) as error:
             print(hints.for_cluster(f"pybernetes: {error}", directory), file=sys.stderr)
-            return REFUSED if isinstance(error, join.RefusedError) else 1
+            return EXIT_REFUSED if isinstance(error, join.RefusedError) else 1
         return 0
 
     # In a fork: the services will be forked from this process, and must not inherit keys or gRPC.
     if code := forks.wait(forks.fork(register)):
-        if code == REFUSED and saved is None:
+        if code == EXIT_REFUSED and saved is None:
             purge(directory)  # neither side knew the machine before, so leave nothing behind
         return 1
     if saved is not None and not is_new:
@@ -145,8 +144,8 @@ def _spec_to_register(
         raise ClusterError("`join` needs root")
     if "api_port" in overrides and not arguments.control_plane:
         raise ClusterError("--api-port needs --control-plane")
-    worker = not arguments.control_plane
-    if saved is not None and not is_new and saved.worker != worker:
+    is_worker = not arguments.control_plane
+    if saved is not None and not is_new and saved.worker != is_worker:
         role = "a worker" if saved.worker else "a control-plane machine"
         verb = "omit" if saved.worker else "add"
         raise ClusterError(
@@ -161,18 +160,18 @@ def _spec_to_register(
             address = overrides.get("api_address") or networks.address_towards(host)
         except OSError as error:
             raise ClusterError(f"cannot reach {host}: {error.strerror}") from error
-        machine = overrides.get("machine", local.default_name())
+        machine_name = overrides.get("machine", local.default_name())
         base = ClusterSpec(
             directory,
             name=cluster_name(arguments),
-            machine=machine,
-            store_member=machine,
+            machine=machine_name,
+            store_member=machine_name,
             api_address=address,
             ports=saved.ports if saved else {},
         )
     # `stores` is the number of members of the store (our etcd) on this machine. If the cluster has
     # an external etcd, its reply to the registration sets that to 0.
-    spec = replace(base, **overrides, worker=worker, stores=0 if worker else 1)
+    spec = replace(base, **overrides, worker=is_worker, stores=0 if is_worker else 1)
     validate(spec)
     preflight.check_flags(spec, overrides)
     preflight.check_address(spec, "--address")

@@ -29,7 +29,7 @@ from pybernetes.operations.down import stop
 from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
 from pybernetes.operations.purge import purge
 
-PREFIX = "kind-"
+KIND_PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
 NAME_VARIABLE = "KIND_CLUSTER_NAME"
 DEFAULT_NAME = "kind"
@@ -62,7 +62,7 @@ class _Parser(argparse.ArgumentParser):
         self.exit(1, f"ERROR: {message}\n")
 
 
-class _PrintVersion(argparse.Action):
+class _VersionAction(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> NoReturn:
         try:
             print(f"kind version {kind_release.reported()}")
@@ -80,7 +80,7 @@ def main(argv: Sequence[str]) -> int:
         # With PYBERNETES_KIND_SUDO=true, `sudo.run` repeats the command as root.
         if arguments.command is _load_images and sudo.is_needed():
             return _load_images_with_sudo(arguments)
-        if arguments.command is not _version and sudo.is_needed():
+        if arguments.command is not _print_version and sudo.is_needed():
             return sudo.run(argv)
         if arguments.verbosity:
             _warn(arguments, "--verbosity is ignored: `kind export logs` has the details")
@@ -101,11 +101,11 @@ def parse(argv: Sequence[str]) -> Arguments:
     words: list[str] = []
     flags: list[str] = []
     after_double_dash: list[str] = []
-    rest = iter(argv)
-    for word in rest:
+    unread = iter(argv)
+    for word in unread:
         name, _, value = word.partition("=")
         if word == "--":
-            after_double_dash = [word, *rest]
+            after_double_dash = [word, *unread]
         elif not word.startswith("-"):
             words.append(word)
         elif name in SWITCHES and value in ("true", "false"):
@@ -115,7 +115,7 @@ def parse(argv: Sequence[str]) -> Arguments:
             flags.append(word)
             takes_value = any(flag.startswith(word) for flag in VALUE_FLAGS)  # may be abbreviated
             if takes_value:
-                flags += islice(rest, 1)
+                flags += islice(unread, 1)
     # A command sets `data_dir` once it knows its cluster, so that messages can name that.
     defaults = Arguments(quiet=False, verbosity=0, data_dir=None)
     return build_parser().parse_args([*words, *flags, *after_double_dash], defaults)
@@ -124,12 +124,12 @@ def parse(argv: Sequence[str]) -> Arguments:
 def build_parser() -> argparse.ArgumentParser:
     """Return the parser of all subcommands; docs/cli.md is generated from it."""
     parser = _Parser(prog="pybernetes kind", description="Manage clusters with kind's arguments.")
-    parser.add_argument("--version", action=_PrintVersion, nargs=0, help="print kind's release")
+    parser.add_argument("--version", action=_VersionAction, nargs=0, help="print kind's release")
     _add_global_flags(parser, is_listed=True)
     verbs = parser.add_subparsers(required=True, metavar="COMMAND")
     groups: dict[str, Any] = {}
 
-    def command(words: str, run: Callable[[Arguments], None], help: str, *flags: str) -> Any:
+    def add(words: str, run: Callable[[Arguments], None], help: str, *flags: str) -> Any:
         """Add a command such as "get nodes", with the named shared flags. Return its parser."""
         verb, _, noun = words.partition(" ")
         if noun and verb not in groups:
@@ -142,7 +142,7 @@ def build_parser() -> argparse.ArgumentParser:
         _add_shared_flags(subparser, flags)
         return subparser
 
-    subparser = command("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
+    subparser = add("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
     subparser.add_argument(
         "--config", metavar="FILE", help="kind's config file; - for standard input"
     )
@@ -154,31 +154,29 @@ def build_parser() -> argparse.ArgumentParser:
     )
     text = "timeout, if longer than 5m; the command always waits until the cluster is ready"
     subparser.add_argument("--wait", default="0", metavar="DURATION", help=text)
-    command("delete cluster", _delete_one, "Delete a cluster, if it exists.", "name", "kubeconfig")
-    subparser = command("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
+    add("delete cluster", _delete_one, "Delete a cluster, if it exists.", "name", "kubeconfig")
+    subparser = add("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
     subparser.add_argument("names", nargs="*", metavar="NAME", help="clusters to delete")
     subparser.add_argument("-A", "--all", action="store_true", help="delete all kind clusters")
-    command("get clusters", _get_clusters, "List the kind clusters.")
-    subparser = command("get nodes", _get_nodes, "List a cluster's nodes.", "name")
+    add("get clusters", _get_clusters, "List the kind clusters.")
+    subparser = add("get nodes", _get_nodes, "List a cluster's nodes.", "name")
     subparser.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
-    command("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
-    subparser = command("load docker-image", _load_images, "Load local images.", "name", "nodes")
+    add("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
+    subparser = add("load docker-image", _load_images, "Load local images.", "name", "nodes")
     text = "image from `pybernetes build`, Docker or Podman"
     subparser.add_argument("sources", nargs="+", metavar="IMAGE", help=text)
-    subparser = command(
-        "load image-archive", _load_archives, "Load image archives.", "name", "nodes"
-    )
+    subparser = add("load image-archive", _load_archives, "Load image archives.", "name", "nodes")
     subparser.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
     flags = ("name", "kubeconfig", "internal")
-    command("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
-    subparser = command(
+    add("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
+    subparser = add(
         "export logs", _export_logs, "Copy service and pod logs to a directory.", "name"
     )
     subparser.add_argument(
         "directory", nargs="?", metavar="DIR", help="default: a temporary directory"
     )
     text = "Check that a release can be emulated; there is no image to build."
-    subparser = command("build node-image", _build_image, text)
+    subparser = add("build node-image", _build_image, text)
     subparser.add_argument(
         "source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1"
     )
@@ -186,7 +184,7 @@ def build_parser() -> argparse.ArgumentParser:
     subparser.add_argument(
         "--type", choices=["release"], help="sources and files cannot be emulated"
     )
-    command("version", _version, "Print the requested release of kind, and our version.")
+    add("version", _print_version, "Print the requested release of kind, and our version.")
     return parser
 
 
@@ -224,19 +222,19 @@ def _warn(arguments: Arguments, text: str) -> None:
     print(hints.for_cluster(f"WARNING: {text}", arguments.data_dir), file=sys.stderr, flush=True)
 
 
-def _name(arguments: Arguments, configured: str = "") -> str:
+def _cluster_name(arguments: Arguments, configured: str = "") -> str:
     """Return the cluster's name. `configured` is the name in kind's config file, if any."""
     return arguments.name or os.environ.get(NAME_VARIABLE) or configured or DEFAULT_NAME
 
 
-def _clusters() -> dict[str, data_dirs.Found]:
-    """Return the kind clusters, by their name without PREFIX."""
+def _kind_clusters() -> dict[str, data_dirs.Found]:
+    """Return the kind clusters, by their name without KIND_PREFIX."""
     clusters = filter(_is_kind_cluster, data_dirs.find())
-    return {cluster.name.removeprefix(PREFIX): cluster for cluster in clusters}
+    return {cluster.name.removeprefix(KIND_PREFIX): cluster for cluster in clusters}
 
 
 def _is_kind_cluster(cluster: data_dirs.Found) -> bool:
-    if not cluster.name.startswith(PREFIX):
+    if not cluster.name.startswith(KIND_PREFIX):
         return False
     if cluster.spec is None:  # it is damaged, but can still be deleted
         return True
@@ -246,14 +244,14 @@ def _is_kind_cluster(cluster: data_dirs.Found) -> bool:
 
 def _select_cluster(arguments: Arguments) -> ClusterSpec:
     """Return the selected cluster, and note its directory in `arguments`. Raises ClusterError."""
-    name = _name(arguments)
+    name = _cluster_name(arguments)
     # Tilt and Skaffold derive the name from the context, which `up --context` can set too.
     by_context = (
         candidate
         for candidate in data_dirs.find()
-        if candidate.spec and candidate.spec.context == PREFIX + name
+        if candidate.spec and candidate.spec.context == KIND_PREFIX + name
     )
-    cluster = _clusters().get(name) or next(by_context, None)
+    cluster = _kind_clusters().get(name) or next(by_context, None)
     arguments.data_dir = cluster and cluster.directory
     if cluster and data_dirs.is_in_docker(cluster.directory):
         raise ClusterError(f'cluster "{name}" runs in Docker; use `pybernetes load`')
@@ -274,17 +272,17 @@ def _create(arguments: Arguments) -> None:
         raise ClusterError(f'invalid argument for "--wait" flag: {error}') from error
     kind_config = config.DEFAULT
     try:
-        if file := arguments.config:
+        if config_file := arguments.config:
             kind_config = config.parse(
-                sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+                sys.stdin.buffer.read() if config_file == "-" else Path(config_file).read_bytes()
             )
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        raise ClusterError(f"failed to create cluster: {file}: {reason}") from error
-    name = _name(arguments, kind_config.name)
+        raise ClusterError(f"failed to create cluster: {config_file}: {reason}") from error
+    name = _cluster_name(arguments, kind_config.name)
     kubeconfig_path = kubeconfigs.target(arguments.kubeconfig)
     config.node_names(name, kind_config)  # checks the name
-    directory = data_dirs.directory_of(PREFIX + name)
+    directory = data_dirs.directory_of(KIND_PREFIX + name)
     arguments.data_dir = directory
     if directory.exists():
         text = f'node(s) already exist for a cluster with the name "{name}"'
@@ -333,34 +331,34 @@ def _stop_and_purge(directory: Path) -> None:
 
 
 def _delete_one(arguments: Arguments) -> None:
-    _delete(arguments, _name(arguments))
+    _delete_named(arguments, _cluster_name(arguments))
 
 
 def _delete_many(arguments: Arguments) -> None:
     if not (arguments.all or arguments.names):
         raise ClusterError("no cluster names provided")
-    names = list(_clusters()) if arguments.all else arguments.names
+    names = list(_kind_clusters()) if arguments.all else arguments.names
     for name in names:
-        _delete(arguments, name)
+        _delete_named(arguments, name)
 
 
-def _delete(arguments: Arguments, name: str) -> None:
+def _delete_named(arguments: Arguments, name: str) -> None:
     _log(arguments, f'Deleting cluster "{name}" ...')
-    if cluster := _clusters().get(name):
+    if cluster := _kind_clusters().get(name):
         _stop_and_purge(cluster.directory)
     for path in kubeconfigs.paths(arguments.kubeconfig):
-        kubeconfigs.remove(path, PREFIX + name)
+        kubeconfigs.remove(path, KIND_PREFIX + name)
 
 
 def _get_clusters(arguments: Arguments) -> None:
-    _print_names(arguments, list(_clusters()), "No kind clusters found.")
+    _print_names(arguments, list(_kind_clusters()), "No kind clusters found.")
 
 
 def _get_nodes(arguments: Arguments) -> None:
-    name = _name(arguments)
+    name = _cluster_name(arguments)
     specs = [
         cluster.spec
-        for cluster_name, cluster in _clusters().items()
+        for cluster_name, cluster in _kind_clusters().items()
         if arguments.all_clusters or cluster_name == name
     ]
     nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
@@ -414,7 +412,7 @@ def _load_images_with_sudo(arguments: Arguments) -> int:
 
     from .load import print_note
 
-    flags = [f"--name={_name(arguments)}", f"--verbosity={arguments.verbosity}"]
+    flags = [f"--name={_cluster_name(arguments)}", f"--verbosity={arguments.verbosity}"]
     if arguments.nodes:
         flags.append(f"--nodes={arguments.nodes}")
     if arguments.quiet:
@@ -453,7 +451,7 @@ def _export_logs(arguments: Arguments) -> None:
     spec = _select_cluster(arguments)
     temporary = Path(tempfile.gettempdir(), f"kind-logs-{secrets.token_hex(4)}")
     directory = Path(arguments.directory or temporary)
-    _log(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
+    _log(arguments, f'Exporting logs for cluster "{_cluster_name(arguments)}" to:')
     print(directory, flush=True)
     nodes = (spec.node_name(i) for i in spec.node_numbers)
     entries = ("services", "kind-version.txt", "status.txt", *nodes)
@@ -477,18 +475,18 @@ def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> Non
 
 
 def _build_image(arguments: Arguments) -> None:
-    from pybernetes.operations.kind.release import minor_of
+    from pybernetes.operations.kind import release
 
     try:
         minor = releases.minor_of(arguments.source)
     except ValueError as error:
         raise ClusterError(f"cannot build a node image: {error}") from error
-    if minor_of(arguments.image) != minor:
+    if release.minor_of(arguments.image) != minor:
         raise ClusterError(f"the tag of --image chooses the version: it must be {arguments.source}")
     _warn(arguments, "nothing was built: `kind create cluster` reads only the image's tag")
 
 
-def _version(arguments: Arguments) -> None:
+def _print_version(arguments: Arguments) -> None:
     print(kind_release.reported() if arguments.quiet else _version_line())
 
 

@@ -15,7 +15,7 @@ from pybernetes.operations import logs
 from .arguments import Commands, existing_cluster
 
 POLL_S = 0.1
-_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Matches the control characters, except tab and newline."""
 _LOGFMT_PREFIX = re.compile(
     r"timestamp=\S+ level=(\w+) (?:program=\S+ )?component=(\S+)"
@@ -77,7 +77,7 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
             for line in lines:
                 text = line.text.decode(errors="backslashreplace").removesuffix("\n")
                 # Show control characters as escapes, such as \x1b.
-                text = _CONTROL.sub(lambda match: repr(match[0])[1:-1], text)
+                text = _CONTROL_CHARACTER.sub(lambda match: repr(match[0])[1:-1], text)
                 text = _format_for_terminal(text, line.time) if is_terminal else text
                 print(text if line.service == service else f"{line.service:<{width}}  {text}")
             if not follow:
@@ -91,9 +91,9 @@ def _format_for_terminal(text: str, timestamp: str) -> str:
         return text
     level, component, quoted_event, bare_event = prefix.groups()
     event = quoted_event or bare_event
-    when = datetime.fromisoformat(timestamp).astimezone()
-    mark = "" if level == "info" else f"{level.upper()} "
-    return f"{when:%m-%d %H:%M:%S} {mark}{component}: {event}{text[prefix.end() :]}"
+    local_time = datetime.fromisoformat(timestamp).astimezone()
+    level_prefix = "" if level == "info" else f"{level.upper()} "
+    return f"{local_time:%m-%d %H:%M:%S} {level_prefix}{component}: {event}{text[prefix.end() :]}"
 
 
 def pause() -> None:

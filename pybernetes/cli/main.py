@@ -38,9 +38,9 @@ EXAMPLES = (
     'eval "$(pybernetes env)"   # point kubectl at it',
     "pybernetes up --help       # show a command's flags",
 )
-READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
+READ_ONLY_COMMANDS = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
 """The commands that may default to kubectl's current cluster, because they change nothing."""
-LINUX_ONLY = (
+LINUX_ONLY_COMMANDS = (
     "load",
     "images",
     "save",
@@ -58,7 +58,7 @@ LINUX_ONLY = (
     "uninstall",
 )
 """On other operating systems, these commands work only on a cluster in Docker."""
-ACTIVITIES = {
+FIRST_PROGRESS_MESSAGES = {
     **dict.fromkeys(("up", "install", "uninstall"), "starting the cluster"),
     **dict.fromkeys(("save", "backup"), "saving the objects"),
     **dict.fromkeys(("restore", "recover"), "restoring the store"),
@@ -88,7 +88,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         # A command that supports --yes asks for confirmation unless the flag is given. Progress
         # messages would get in the way of that prompt.
         may_prompt = not getattr(arguments, "yes", True)
-        with activity.reporting("" if may_prompt else ACTIVITIES.get(words[0], "")):
+        with activity.reporting("" if may_prompt else FIRST_PROGRESS_MESSAGES.get(words[0], "")):
             code = _run(words, arguments)
         sys.stdout.flush()
         return code
@@ -150,12 +150,13 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
         if _may_follow_kubeconfig(words[0], arguments) and follow_kubeconfig(arguments):
             flag = hints.flag_for(data_dir(arguments))
             print(f"Using kubectl's current cluster: {flag}", file=sys.stderr)
-        is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))
+        if "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments)):
+            is_in_docker = True
     if is_in_docker:
         from . import in_docker
 
         return in_docker.run(words, arguments)
-    if words[0] in LINUX_ONLY or (words[0] == "kind" and "create" in words):
+    if words[0] in LINUX_ONLY_COMMANDS or (words[0] == "kind" and "create" in words):
         platforms.require_linux(f"`pybernetes {words[0]}`")
     raise_descriptor_limit(USUAL_LIMIT)
     return int(arguments.command(arguments))
@@ -170,7 +171,7 @@ def _may_follow_kubeconfig(command: str, arguments: argparse.Namespace) -> bool:
 
         return packages.checks()[0].status != checks.ERROR
     removes_images = getattr(arguments, "removes", False)
-    return command in READ_ONLY and not removes_images
+    return command in READ_ONLY_COMMANDS and not removes_images
 
 
 def _open_standard_streams() -> None:
@@ -182,7 +183,7 @@ def _open_standard_streams() -> None:
         sys.stdout.reconfigure(line_buffering=True)
 
 
-class _Version(argparse.Action):
+class _VersionAction(argparse.Action):
     """Looks up the version only if --version is given."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> None:
@@ -195,16 +196,17 @@ def build_parser(names: Sequence[str] = COMMANDS) -> Parser:
     parser = _root_parser()
     commands = Commands(parser, required=False)  # so that a mistyped flag is reported first
     parser.set_defaults(command=lambda _: parser.error("a command is required"))
+    has_all_commands = names == COMMANDS
     for name in names:
         if name != "kind":
             importlib.import_module(f".{name}", __package__).add_command(commands)
-        elif names == COMMANDS:  # its module is slow to import
+        elif has_all_commands:  # its module is slow to import
             commands.add(name, _run_kind, "Manage clusters with kind's arguments.")
         else:  # for completion
             from . import kind
 
             commands.add(name, _run_kind, "", parents=[kind.build_parser()], add_help=False)
-    if names == COMMANDS:
+    if has_all_commands:
         # `--help` shows a second parser, which exists only to list the commands in groups.
         parser.overview = _root_parser()
         parser.examples = EXAMPLES
@@ -219,7 +221,9 @@ def _root_parser() -> Parser:
     description = "Run Kubernetes clusters on this machine."
     parser = Parser("pybernetes", "%(prog)s COMMAND [FLAGS]", description)
     help = "print the version"
-    parser.add_argument("--version", action=_Version, nargs=0, default=argparse.SUPPRESS, help=help)
+    parser.add_argument(
+        "--version", action=_VersionAction, nargs=0, default=argparse.SUPPRESS, help=help
+    )
     return parser
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from pybernetes.operations.rotation.procedure import Procedure
 
 TIMEOUT_S = 120
-KEYS = ("ca", "store-ca", "service-account-key")
+ROTATABLE_KEYS = ("ca", "store-ca", "service-account-key")
 
 
 def add_command(commands: Commands) -> None:
@@ -27,9 +27,9 @@ def add_command(commands: Commands) -> None:
     start.add_argument(
         "--only",
         action="append",
-        choices=KEYS,
+        choices=ROTATABLE_KEYS,
         metavar="KEY",
-        help=f"what to rotate: {', '.join(KEYS)}; repeatable (default: all)",
+        help=f"what to rotate: {', '.join(ROTATABLE_KEYS)}; repeatable (default: all)",
     )
     help = "Stop trusting the old keys, unless something is known to depend on them."
     finish = steps.add_for_cluster("finish", _finish, help, is_nested=True)
@@ -54,7 +54,7 @@ def _start(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.rotation import dependents
 
     spec = _rotatable_cluster(arguments)
-    requested_keys = tuple(key for key in KEYS if key in (arguments.only or ()))
+    requested_keys = tuple(key for key in ROTATABLE_KEYS if key in (arguments.only or ()))
     # `keys_of` returns the keys that this cluster can rotate. Only store-ca can be missing.
     if not set(requested_keys) <= set(rotation_state.keys_of(spec)):
         raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
@@ -73,12 +73,12 @@ def _start(arguments: argparse.Namespace) -> int:
             secret_names = [
                 f"{secret.metadata.namespace}/{secret.metadata.name}" for secret in secrets
             ]
-            copied = ""
+            secrets_clause = ""
             if secret_names:
-                copied = (
+                secrets_clause = (
                     f", or were copied from the Secrets {dependents.format_names(secret_names)}"
                 )
-            print(f"- Replace tokens that came from `kubectl create token`{copied}.")
+            print(f"- Replace tokens that came from `kubectl create token`{secrets_clause}.")
         # `for_cluster` adds the flag that selects this cluster to the quoted command.
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0

@@ -34,18 +34,18 @@ def _status(arguments: argparse.Namespace) -> int:
     cluster_status = status.observe(spec)
     if cluster_status is None:
         print("The cluster is down.")
-        if others := running_clusters_hint(arguments, ["status"]):
-            print(others.lstrip(), file=sys.stderr)
+        if hint := running_clusters_hint(arguments, ["status"]):
+            print(hint.lstrip(), file=sys.stderr)
         local.require_member(spec)  # raises the reason, if this machine may not start
         return 1
-    rotation = rotation_state.load(spec)  # how far a rotation of the cluster's keys has come
+    key_rotation = rotation_state.load(spec)
     backups = history.read(spec)
-    expiry = renewal.expiry(spec)  # when the certificates expire
+    certificate_expiry = renewal.expiry(spec)
     urls = status.urls(spec)
     verbose_reports = {}
-    machines = {}
-    # How clients reach the gRPC API. A worker machine runs no control plane, and so has none.
-    grpc = {} if spec.worker else plan.grpc_access(spec)
+    machine_listing = {}
+    # A worker machine runs no control plane, and so has no gRPC API.
+    grpc_access = {} if spec.worker else plan.grpc_access(spec)
     if arguments.verbose:
         from pybernetes.operations import details
 
@@ -53,40 +53,44 @@ def _status(arguments: argparse.Namespace) -> int:
     if spec.machine:  # this is one machine of a cluster that can have several
         from pybernetes.operations.machines import listing
 
-        machines = run_async(listing.observe(spec))
+        machine_listing = run_async(listing.observe(spec))
     if arguments.json:
         document = {
             **cluster_status,
-            "certificates": expiry,
-            "grpc": grpc,
+            "certificates": certificate_expiry,
+            "grpc": grpc_access,
             "transport": spec.transport,
             "urls": urls,
             "backup": asdict(backups),
-            "rotation": phases.summary(rotation),
+            "rotation": phases.summary(key_rotation),
             "kubernetes_version": spec.kubernetes_version,
             "feature_gates": spec.feature_gates,
-            **machines,
+            **machine_listing,
             **verbose_reports,
         }
         print(orjson.dumps(document).decode())
         return 0
     gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
-    lines = [status.format_status(cluster_status), renewal.format_expiry(expiry)]
-    if rotation_line := phases.describe(rotation):
+    lines = [status.format_status(cluster_status), renewal.format_expiry(certificate_expiry)]
+    if rotation_line := phases.describe(key_rotation):
         lines.append(rotation_line)
     lines.append(f"Kubernetes:   {spec.kubernetes_version}{gates}")
     if not spec.worker:
         lines += history.format_history(spec, backups)
-    lines += status.format_grpc(grpc).splitlines()
+    lines += status.format_grpc(grpc_access).splitlines()
     lines += status.format_urls(urls)
-    if machines:
-        lines += ["", *listing.lines(machines)]
+    if machine_listing:
+        lines += ["", *listing.lines(machine_listing)]
     # `for_cluster` makes the commands that the text suggests select this cluster.
     print(hints.for_cluster("\n".join(lines), spec.data_dir))
     if arguments.verbose:
         print(details.format_details(verbose_reports))
     has_errors = any("error" in report for report in verbose_reports.values())
-    is_degraded = has_errors or (machines and not listing.is_healthy(machines))
-    if control.unready(spec, cluster_status) or renewal.has_expired(expiry) or is_degraded:
+    is_degraded = has_errors or (machine_listing and not listing.is_healthy(machine_listing))
+    if (
+        control.unready(spec, cluster_status)
+        or renewal.has_expired(certificate_expiry)
+        or is_degraded
+    ):
         return 1
     return 0

@@ -23,22 +23,17 @@ TTL_MAX_S = 365 * 86_400
 
 
 def add_command(commands: Commands) -> None:
-    """Add `token` and its subcommands to the command line.
-
-    `add_for_cluster` adds a command with the flags `--name` and `--data-dir`, and returns its
-    parser. `is_nested` says that the parent command has these flags too.
-    """
     help = "Manage join tokens. Alone, print a node's bootstrap kubeconfig, valid for 24 hours."
-    tokens = Commands(
+    subcommands = Commands(
         commands.add_for_cluster("token", _print_bootstrap_kubeconfig, help), required=False
     )
     help = "Print a token with which machines can join."
-    add = tokens.add_for_cluster("create", _create, help, is_nested=True).add_argument
+    add = subcommands.add_for_cluster("create", _create, help, is_nested=True).add_argument
     add("--control-plane", action="store_true", help="also admit control-plane machines")
     add("--ttl", type=_parse_ttl, default="24h", metavar="DURATION", help="validity (default 24h)")
-    tokens.add_for_cluster("list", _list, "List the valid join tokens.", is_nested=True)
+    subcommands.add_for_cluster("list", _list, "List the valid join tokens.", is_nested=True)
     help = "Revoke a join token. Machines that have joined with it stay."
-    add = tokens.add_for_cluster("revoke", _revoke, help, is_nested=True).add_argument
+    add = subcommands.add_for_cluster("revoke", _revoke, help, is_nested=True).add_argument
     add("id", metavar="ID", help="the token, or its part before the first dot")
 
 

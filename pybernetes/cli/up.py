@@ -27,25 +27,24 @@ IS_UP = "The cluster is up"
 
 
 def add_command(commands: Commands) -> None:
-    up = commands.add_for_cluster(
+    parser = commands.add_for_cluster(
         "up", _up, "Create or start a cluster and wait until it is ready."
     )
-    up.usage = "%(prog)s [FLAGS]"
-    up.examples = (
+    parser.usage = "%(prog)s [FLAGS]"
+    parser.examples = (
         "pybernetes up --full",
         "pybernetes up --name test --nodes 3 --kubernetes-version 1.34",
     )
-    _add_common_flags(up.add_argument)
-    add_timeout(up)
-    # Each value is the `add_argument` method of a --help section, which helpers take as `add`.
-    groups = {group: up.add_argument_group(group.value).add_argument for group in Group}
+    _add_common_flags(parser.add_argument)
+    add_timeout(parser)
+    add_by_group = {group: parser.add_argument_group(group.value).add_argument for group in Group}
     # Within a group, --help lists the flags in the order in which they are added.
-    _add_machine_flags(groups[Group.MACHINES])
-    for group, add in groups.items():
+    _add_machine_flags(add_by_group[Group.MACHINES])
+    for group, add in add_by_group.items():
         _add_settings(add, group)
-    _add_base_image_flag(groups[Group.PODS])
-    _add_etcd_file_flags(groups[Group.STORE])
-    _add_other_flags(groups[Group.OTHER])
+    _add_base_image_flag(add_by_group[Group.PODS])
+    _add_etcd_file_flags(add_by_group[Group.STORE])
+    _add_other_flags(add_by_group[Group.OTHER])
 
 
 def _add_settings(add: Add, group: Group | None) -> None:
@@ -111,9 +110,9 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
     `saved` is the existing cluster's spec, or None for a new cluster. The result is empty unless
     this command turns the cluster into a multi-machine one. Raises ClusterError.
     """
-    name = arguments.machine_name
+    machine_name = arguments.machine_name
     node_name = saved.node_name(1) if saved else None
-    if name is not None and node_name not in (None, name):
+    if machine_name is not None and node_name not in (None, machine_name):
         raise ClusterError(
             f"--machine-name: this machine's Node is {node_name}; it cannot be renamed"
         )
@@ -124,11 +123,11 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
     if saved and saved.machine:  # it already is a multi-machine cluster
         return {}
     if not arguments.multi_machine:
-        if name is not None:
+        if machine_name is not None:
             raise ClusterError("--machine-name needs --multi-machine")
         return {}
     platforms.require_linux("--multi-machine")
-    fields = {"machine": node_name or name or local.default_name(), "images": "always"}
+    fields = {"machine": node_name or machine_name or local.default_name(), "images": "always"}
     if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
         fields["api_address"] = networks.default_address()
     return fields
@@ -152,8 +151,8 @@ def _up(arguments: argparse.Namespace) -> int:
         raise ClusterError("--base-image needs --in-docker")
     settings = _given_settings(arguments)
     directory = data_dir(arguments)
-    before = load(directory)
-    overrides = {**_machine_fields(arguments, before), **settings}
+    old_spec = load(directory)
+    overrides = {**_machine_fields(arguments, old_spec), **settings}
     try:
         spec = _start_cluster(arguments, overrides)
     except KeyboardInterrupt:
@@ -162,7 +161,7 @@ def _up(arguments: argparse.Namespace) -> int:
             note = "\nThe cluster is still starting; stop it with `pybernetes down`."
             print(hints.for_cluster(note, directory), file=sys.stderr)
         raise
-    _print_warnings(spec, before, directory)
+    _print_warnings(spec, old_spec, directory)
     if spec.worker:
         print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
         return 0
@@ -196,12 +195,12 @@ def _start_cluster(arguments: argparse.Namespace, overrides: dict[str, Any]) -> 
     return start_copy(directory, name, overrides, arguments)
 
 
-def _print_warnings(spec: ClusterSpec, before: ClusterSpec | None, directory: Path) -> None:
+def _print_warnings(spec: ClusterSpec, old_spec: ClusterSpec | None, directory: Path) -> None:
     """Tell the user what the cluster cannot do on this host, or with its new settings."""
-    if before and before.images != "always" and spec.images == "always":
+    if old_spec and old_spec.images != "always" and spec.images == "always":
         from pybernetes.operations.host_programs import warn_about_missing_images
 
-        warn_about_missing_images(spec, before.images)
+        warn_about_missing_images(spec, old_spec.images)
     for note in startup.notes(spec):
         # Make the note's commands ready to paste: add the cluster's flag, and sudo or a path.
         print(pasting.with_program(hints.for_cluster(note, directory)))

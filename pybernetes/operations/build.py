@@ -64,7 +64,7 @@ class _Builder:
     """How the containers of `RUN` instructions are isolated."""
     progress: Progress
 
-    def build(self) -> AbstractAsyncContextManager[StoredImage]:
+    def build_image(self) -> AbstractAsyncContextManager[StoredImage]:
         return build(
             self.job.request,
             sources=self.sources,
@@ -141,7 +141,7 @@ def build_archive(job: BuildJob, spec: ClusterSpec | None, path: Path) -> str:
 
 
 async def _build_into_user_store(builder: _Builder) -> str:
-    async with builder.build() as image:
+    async with builder.build_image() as image:
         built.add_for_user(builder.store.layers, image, builder.job.names)
     return image.id
 
@@ -149,7 +149,7 @@ async def _build_into_user_store(builder: _Builder) -> str:
 async def _build_into_cluster_store(builder: _Builder) -> str:
     cluster_store = builder.sources.cluster
     assert cluster_store is not None
-    async with builder.build() as image:
+    async with builder.build_image() as image:
         # Flush the layers first. Otherwise a reboot could discard the new image after it has taken
         # the previous image's names.
         builder.store.layers.flush()
@@ -162,12 +162,12 @@ async def _build_into_cluster_store(builder: _Builder) -> str:
 
 
 async def _build_into_file(builder: _Builder, path: Path) -> str:
-    async with builder.build() as image:
+    async with builder.build_image() as image:
         return await builder.write_archive(image, path)
 
 
 async def _build_into_file_and_record(builder: _Builder, path: Path) -> str:
-    async with builder.build() as image:
+    async with builder.build_image() as image:
         image_id = await builder.write_archive(image, path)
         builder.record_for_load(image)
     return image_id
@@ -184,8 +184,8 @@ def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Build
     # Directories are chosen first, while this process still has the user's own IDs.
     cache_directory = _lasting_cache_directory(spec)
     sources = open_image_sources(spec, always_pull=job.always_pull)
-    cluster = spec if sources.cluster else None  # only a cluster on the process runtime
-    isolation = enter_isolation(cluster)
+    process_runtime_spec = spec if sources.cluster else None
+    isolation = enter_isolation(process_runtime_spec)
     with ExitStack() as cleanup:
         if sources.cluster:
             layers = sources.cluster.layers  # so the nodes get the image without a copy
@@ -194,8 +194,10 @@ def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Build
         else:
             layers = LayerStore(cleanup.enter_context(temporary_build_directory()))
         is_traced = isolation.mode.is_traced
-        problems = file_systems.build_problems(layers.path, cluster, is_traced=is_traced)
-        _report_problems(problems, cluster, job.report)
+        problems = file_systems.build_problems(
+            layers.path, process_runtime_spec, is_traced=is_traced
+        )
+        _report_problems(problems, process_runtime_spec, job.report)
         store = _open_cache(layers, isolation.owners)
         yield _Builder(
             job=job,
@@ -211,8 +213,8 @@ def _lasting_cache_directory(spec: ClusterSpec | None) -> Path | None:
 
     A build for the process runtime uses the cluster's own layer store instead.
     """
-    if shared := location.for_builds():
-        return shared
+    if shared_directory := location.for_builds():
+        return shared_directory
     if spec and not data_dirs.is_in_docker(spec.data_dir):
         return spec.image_store
     return None
@@ -231,7 +233,7 @@ def _open_cache(layers: LayerStore, owners: OwnerKeeping) -> UnpackingStore:
 
 def _report_problems(
     problems: Sequence[file_systems.Problem],
-    cluster: ClusterSpec | None,
+    spec: ClusterSpec | None,
     report: Callable[[str], None],
 ) -> None:
     """Warn of what will fail on a file system. Raises ClusterError if no build can succeed."""
@@ -239,7 +241,7 @@ def _report_problems(
         if problem.is_fatal:
             raise ClusterError(str(problem.restriction))
         warning = f"Warning: {problem.restriction}"
-        report(hints.for_cluster(warning, cluster.data_dir if cluster else None))
+        report(hints.for_cluster(warning, spec.data_dir if spec else None))
 
 
 @contextmanager

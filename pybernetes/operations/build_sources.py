@@ -15,7 +15,7 @@ from pybernetes.cluster.spec import KIND_LOGINS, ClusterError, ClusterSpec
 from pybernetes.engine.builder.bases import ImageSources
 from pybernetes.engine.images.built import open_user_images
 from pybernetes.engine.images.store import Store
-from pybernetes.services.nodeagent.core.images.sources import mirrors
+from pybernetes.services.nodeagent.core.images.sources import mirrors as parse_mirrors
 
 from . import images
 
@@ -51,7 +51,7 @@ def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSo
         mirror_settings += kind_mirrors
         insecure_registries += kind_insecure_registries
     try:
-        parsed_mirrors = mirrors(mirror_settings)
+        parsed_mirrors = parse_mirrors(mirror_settings)
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return ImageSources(

@@ -43,7 +43,7 @@ KEYS = (
 """The paths, in the data directory, of all keys and certificates that may be shared."""
 COPIES = "settings"
 """The directory for copies of the files to which settings refer, such as an audit policy."""
-_COPY = re.compile(rf"{COPIES}/\w+")
+_COPY_PATH = re.compile(rf"{COPIES}/\w+")
 _PATH_LENGTH_MAX = 255
 """A longer value is not looked up as a file, because the lookup could fail with ENAMETOOLONG."""
 
@@ -90,30 +90,32 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
     environment = {
         name: attach_file(name, value)
         for name, value in variables.items()
-        if name.startswith(_prefixes(services))
+        if name.startswith(_variable_prefixes(services))
     }
     settings = settings_of(spec, CONTROL_PLANE_SETTINGS)
     settings["scheduler_config"] = attach_file("scheduler_config", spec.scheduler_config)
     return Shared(settings, environment, files)
 
 
-def with_variables(local_variables: Mapping[str, str], shared: Mapping[str, str]) -> dict[str, str]:
-    """Return a machine's environment variables, with the control plane's replaced by `shared`."""
-    prefixes = _prefixes(SERVICES)
+def with_variables(
+    local_variables: Mapping[str, str], shared_variables: Mapping[str, str]
+) -> dict[str, str]:
+    """Return a machine's environment variables, with the control plane's replaced."""
+    prefixes = _variable_prefixes(SERVICES)
     return {
         **{name: value for name, value in local_variables.items() if not name.startswith(prefixes)},
-        **shared,
+        **shared_variables,
     }
 
 
-def _prefixes(services: Iterable[str]) -> tuple[str, ...]:
+def _variable_prefixes(services: Iterable[str]) -> tuple[str, ...]:
     return tuple(environment_prefix(f"pybernetes-{service}") for service in services)
 
 
 def check(shared: Shared) -> None:
     """Raise ClusterError for an unknown file or setting."""
     unknown = [
-        *(name for name in shared.files if name not in KEYS and not _COPY.fullmatch(name)),
+        *(name for name in shared.files if name not in KEYS and not _COPY_PATH.fullmatch(name)),
         *(name for name in shared.settings if name not in CONTROL_PLANE_SETTINGS),
         *(name for name in shared.environment if not name.startswith(launch.PREFIXES)),
     ]

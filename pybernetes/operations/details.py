@@ -30,7 +30,7 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
     If a service cannot be queried, its report is `{"error": message}`.
     """
 
-    async def both() -> dict[str, Json]:
+    async def query_both() -> dict[str, Json]:
         async with TaskGroup() as tasks:
             queries = {
                 name: tasks.create_task(_query(spec, name, read))
@@ -38,7 +38,7 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
             }
         return {name: task.result() for name, task in queries.items()}
 
-    return asyncio.run(both())
+    return asyncio.run(query_both())
 
 
 async def _query(
@@ -46,9 +46,9 @@ async def _query(
 ) -> Json:
     if name not in spec.ports:
         return {"error": f"This cluster has no {name}."}
-    files = TlsFiles.of_admin(spec.pki)
+    tls_files = TlsFiles.of_admin(spec.pki)
     try:
-        async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:
+        async with dial(f"{LOOPBACK}:{spec.ports[name]}", tls_files) as channel:
             return await read(channel)
     except grpc.aio.AioRpcError as error:
         problem = "does not respond" if error.code() in NO_RESPONSE else "returned an error"
@@ -92,7 +92,7 @@ def _controller_lines(report: Json) -> Iterator[str]:
     rows = (
         (
             *(str(controller[name]) for name in ("name", "queue_depth", "in_progress", "failing")),
-            _last_error(controller["last_error"]) if "last_error" in controller else "",
+            _format_last_error(controller["last_error"]) if "last_error" in controller else "",
         )
         for controller in report["controllers"]
     )
@@ -101,7 +101,7 @@ def _controller_lines(report: Json) -> Iterator[str]:
         yield "The controller does not hold its lease: no controller runs."
 
 
-def _last_error(error: Json) -> str:
+def _format_last_error(error: Json) -> str:
     """Return one line without control characters: users and webhooks write parts of the text."""
     text = f"{error['time']} {error['key']}: {error['message']}"
     return "".join(character if character.isprintable() else " " for character in text)
@@ -114,14 +114,14 @@ def _route_lines(report: Json) -> Iterator[str]:
             f"{route['address']}/{route['protocol']}",
             f"{route['healthy_backend_count']}/{route['backend_count']}",
             str(route["connections"]),
-            _problem(route),
+            _route_problem(route),
         )
         for route in report["routes"]
     )
     return table(("SERVICE", "ADDRESS", "HEALTHY", "CONNECTIONS", "PROBLEM"), rows)
 
 
-def _problem(route: Json) -> str:
+def _route_problem(route: Json) -> str:
     if route["error"]:
         return f"cannot listen: {route['error']}"
     if not route["backend_count"]:

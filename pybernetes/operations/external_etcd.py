@@ -70,8 +70,7 @@ def _is_tls(servers: str) -> bool:
 
 
 def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Path]) -> int:
-    """Check that etcd is writable and has suitable content; print any problem, and return an exit
-    code.
+    """Check that etcd is writable and has suitable content; return an exit code.
 
     This runs in a forked child, so that the cluster's supervisor process does not inherit gRPC.
     """
@@ -81,14 +80,14 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
 
     from .backup import etcd, stores
 
-    async def count() -> int:
+    async def count_keys() -> int:
         tls = TlsFiles(*paths.values()) if paths else None
         async with etcd.connect(etcd.Servers(stores.servers(spec).addresses, tls)) as store:
             await store.require_writable()
             return await store.count(etcd.REGISTRY)
 
     try:
-        problem = _content_problem(spec, saved, has_keys=asyncio.run(count()) > 0)
+        problem = _content_problem(spec, saved, has_keys=asyncio.run(count_keys()) > 0)
     except ClusterError as error:
         problem = str(error)
     except OSError as error:
@@ -97,7 +96,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
         # Make the commands that the message suggests refer to this cluster.
         problem = hints.for_cluster(problem, spec.data_dir)
         print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
-    return int(bool(problem))
+    return 1 if problem else 0
 
 
 def _content_problem(spec: ClusterSpec, saved: ClusterSpec | None, *, has_keys: bool) -> str:

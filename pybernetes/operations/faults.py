@@ -102,24 +102,26 @@ def run(
     ) as process:
         try:
             meanwhile()
-            _, errors = process.communicate()
+            _, stderr = process.communicate()
         finally:
             process.kill()  # if this thread was interrupted
     if process.returncode != 0:
-        errors = activity.REPORT.sub("", errors)  # removes the progress lines
-        ending = f"`pybernetes {arguments[0]}` failed: {forks.describe_exit(process.returncode)}"
-        is_explained = process.returncode > 0 and errors.strip()
-        raise ClusterError(errors.strip() if is_explained else f"{errors}{ending}")
+        stderr = activity.REPORT.sub("", stderr)  # removes the progress lines
+        exit_message = (
+            f"`pybernetes {arguments[0]}` failed: {forks.describe_exit(process.returncode)}"
+        )
+        is_explained = process.returncode > 0 and stderr.strip()
+        raise ClusterError(stderr.strip() if is_explained else f"{stderr}{exit_message}")
 
 
-def _send_signal(spec: ClusterSpec, name: str, number: int) -> int:
+def _send_signal(spec: ClusterSpec, name: str, signal_number: int) -> int:
     check_target(spec, name)
     if pid := _pid(spec, name):
         with suppress(ProcessLookupError):
-            if name == "apiserver" and number != signal.SIGKILL:
-                os.killpg(pid, number)  # its workers pause and continue with it
+            if name == "apiserver" and signal_number != signal.SIGKILL:
+                os.killpg(pid, signal_number)  # its workers pause and continue with it
             else:
-                os.kill(pid, number)
+                os.kill(pid, signal_number)
             return pid
     raise NotRunning(f"{name} is not running")
 

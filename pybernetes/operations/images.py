@@ -4,7 +4,7 @@ The nodes' runtime decides how: `docker load` for "docker", `ctr images import` 
 own image store for "process".
 
 A local image is a `BuiltImage`, from `pybernetes build`, or an `EngineImage`, which is in Docker or
-Podman. `name` is the new name from `--as`; if it is empty, the image keeps its own names.
+Podman. A new name comes from `--as`; if it is empty, the image keeps its own names.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host.owner_keeping import detect_owner_keeping
 from pybernetes.engine.images import load
 from pybernetes.engine.images.built import DAMAGED, BuiltImage
-from pybernetes.engine.images.layer_store import kind
+from pybernetes.engine.images.layer_store import kind as layer_kind
 from pybernetes.engine.images.store import EMPTY_LAYER, DamagedImage, Store, has_owners
 from pybernetes.formats.platforms import architecture_mismatch
 from pybernetes.machinery.host_restrictions import Restriction
@@ -96,21 +96,21 @@ def _choose_local_image(
 
 
 def _load_local_image(
-    spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, name: str
+    spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, new_name: str
 ) -> list[str]:
     """Load a local image, through an archive unless the runtime can use it in place.
 
     Returns its names in the cluster.
     """
     if isinstance(image, EngineImage) and image.engine == runtime:  # it is in Docker already
-        return _tag_in_docker([image.name], name)
+        return _tag_in_docker([image.name], new_name)
     if isinstance(image, BuiltImage) and runtime == "process":
-        new_name = local_images.qualified_name(name) if name else image.name
-        if _share_layers(spec, image, new_name):
-            return [new_name]
+        name_in_cluster = local_images.qualified_name(new_name) if new_name else image.name
+        if _share_layers(spec, image, name_in_cluster):
+            return [name_in_cluster]
     with local_images.temporary_archive(image) as archive:
-        names = _load_archive(spec, runtime, archive, name)
-    if name or not names:
+        names = _load_archive(spec, runtime, archive, new_name)
+    if new_name or not names:
         return names
     # Podman may expand the typed name differently than pods do, such as to localhost/NAME.
     alias = references.alias_for(typed=image.name, actual=names[-1])
@@ -144,29 +144,29 @@ def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
 def _can_use_layers(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
     """Return whether these layers store their files' owners as the cluster's own layers do.
 
-    A layer's name shows that. Its first letter, the `kind`, says how it was unpacked: by root, by a
+    A layer's name shows that. Its first letter says how it was unpacked: by root, by a
     plain user, or with the owners *recorded* in extended attributes. `has_owners` tests for a
     suffix that marks files with real owners from the user's subordinate IDs (/etc/subuid).
     """
     owners = detect_owner_keeping()
     needs_owners = host_isolation.has_real_ids(spec) and not owners.are_recorded
     return all(
-        layer.startswith(kind(owners)) and has_owners(layer) == needs_owners
+        layer.startswith(layer_kind(owners)) and has_owners(layer) == needs_owners
         for layer in layers
         if layer != EMPTY_LAYER
     )
 
 
-def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, name: str) -> list[str]:
+def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, new_name: str) -> list[str]:
     match runtime:
         case "docker":
             output = run_tool("docker", "load", "--quiet", "--input", str(archive))
             # Each line is "Loaded image: NAME" or "Loaded image ID: ID".
             loaded = [line.partition(": ")[2] for line in output.splitlines()]
-            return _tag_in_docker(loaded, name)
+            return _tag_in_docker(loaded, new_name)
         case "cri":
             return _import_with_ctr(spec, archive)
-    return _unpack(spec, archive, name)
+    return _load_into_store(spec, archive, new_name)
 
 
 def _add_name(spec: ClusterSpec, runtime: str, loaded_name: str, alias: str) -> None:
@@ -259,16 +259,16 @@ def _import_with_ctr(spec: ClusterSpec, archive: Path) -> list[str]:
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]
 
 
-def _tag_in_docker(images: list[str], name: str) -> list[str]:
-    """Tag a Docker image as `name`, if that is given; return the names to report."""
-    if not name:
+def _tag_in_docker(images: list[str], new_name: str) -> list[str]:
+    """Tag a Docker image as `new_name`, if that is given; return the names to report."""
+    if not new_name:
         return images
-    run_tool("docker", "image", "tag", "--", images[-1], name)
-    return [name]
+    run_tool("docker", "image", "tag", "--", images[-1], new_name)
+    return [new_name]
 
 
-def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
+def _load_into_store(spec: ClusterSpec, archive: Path, new_name: str) -> list[str]:
     """Load an archive into the process runtime's store. Raises ImageError."""
     if host_isolation.has_real_ids(spec):  # pods run as subordinate IDs, which must own the files
-        return load.load_in_user_namespace(spec.image_store, archive, name)
-    return load.load(spec.image_store, archive, name)
+        return load.load_in_user_namespace(spec.image_store, archive, new_name)
+    return load.load(spec.image_store, archive, new_name)

@@ -1,6 +1,6 @@
 """Joining nodes: bootstrap tokens and their RBAC permissions.
 
-The bindings are named as in the source.
+The bindings have the names that the Kubernetes documentation uses.
 Source: https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/
 """
 
@@ -33,9 +33,9 @@ TOKEN_ID_CHARACTERS: Final = 6
 TOKEN_SECRET_CHARACTERS: Final = 16
 ALPHABET: Final = string.ascii_lowercase + string.digits
 NAMESPACE: Final = "kube-system"
-POD_CIDR: Final = "pybernetes.io-pod-cidr"
+POD_CIDR_KEY: Final = "pybernetes.io-pod-cidr"
 """The key in a token's Secret with the pod CIDR that is reserved for the joining node."""
-SUBNETS: Final = 256
+SUBNET_COUNT: Final = 256
 """The number of /24 subnets in the pod network; each node has one."""
 PORT: Final = 10250
 """The port on which a joining node's agent listens."""
@@ -74,16 +74,16 @@ async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
                 await client.create(ClusterRoleBinding, _binding(name, role, group))
         nodes = await client.list(Node)
         token_secrets = await client.list(Secret, NAMESPACE)
-        reserved = [
-            b64decode(token.data.get(POD_CIDR, "")).decode() for token in token_secrets.items
+        reserved_cidrs = [
+            b64decode(token.data.get(POD_CIDR_KEY, "")).decode() for token in token_secrets.items
         ]
-        pod_cidr = free_cidr(spec, {*reserved, *(node.spec.pod_cidr for node in nodes.items)})
+        pod_cidr = free_cidr(spec, {*reserved_cidrs, *(node.spec.pod_cidr for node in nodes.items)})
         data = {
             "token-id": token_id,
             "token-secret": secret,
             "expiration": timestamps.format(SystemClock().now() + TOKEN_TTL),
             "usage-bootstrap-authentication": "true",
-            POD_CIDR: pod_cidr,
+            POD_CIDR_KEY: pod_cidr,
         }
         metadata = {"name": f"bootstrap-token-{token_id}"}
         tree = {"metadata": metadata, "type": well_known.BOOTSTRAP_TOKEN_SECRET, "stringData": data}
@@ -110,7 +110,7 @@ async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) ->
             await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
     roles = (*PROXY_ROLES, PROXY_RENEWER) if can_renew else PROXY_ROLES
     for role in roles:
-        tree = _binding(f"{role}:{id}", role, PROXY_USER + id, "User")
+        tree = _binding(f"{role}:{id}", role, PROXY_USER + id, kind="User")
         tree["metadata"]["labels"] = {PROXY_LABEL: id}
         with suppress(AlreadyExists):
             await client.create(ClusterRoleBinding, tree)
@@ -121,7 +121,7 @@ def free_cidr(spec: ClusterSpec, used_cidrs: Container[str]) -> str:
 
     The subnets up to number `NODES_MAX` are left to the nodes that `pybernetes up` starts.
     """
-    for number in range(NODES_MAX + 1, SUBNETS):
+    for number in range(NODES_MAX + 1, SUBNET_COUNT):
         if spec.subnet(number) not in used_cidrs:
             return spec.subnet(number)
     raise ClusterError(f"no pod CIDR is left for another node in {spec.pod_cidr}")

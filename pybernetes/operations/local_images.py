@@ -26,9 +26,9 @@ from pybernetes.linux.temporary import temporary_directory
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
-BUILDER = "`pybernetes build`"
+BUILD_COMMAND = "`pybernetes build`"
 """What messages call the origin of a `BuiltImage`."""
-EPOCH = datetime.fromtimestamp(0, UTC)
+UNIX_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class EngineImage:
@@ -64,7 +64,7 @@ class EngineImage:
         # A cached or reproducible build has an old `Created`. Only Docker has `LastTagTime`.
         times = (details.get("Created"), details.get("Metadata", {}).get("LastTagTime"))
         try:
-            return max([EPOCH, *(datetime.fromisoformat(time) for time in times if time)])
+            return max([UNIX_EPOCH, *(datetime.fromisoformat(time) for time in times if time)])
         except ValueError as error:
             raise self._invalid_output(error) from error
 
@@ -110,23 +110,23 @@ def choose_newest(
 
     If there are several, `report` is told which one was taken. Raises ClusterError.
     """
-    candidates: list[BuiltImage | EngineImage] = list(engine_images)
+    images: list[BuiltImage | EngineImage] = list(engine_images)
     try:
         if built_image := _find_built(name, spec):
-            candidates.append(built_image)
+            images.append(built_image)
     except ImageError as error:
-        if not candidates:
+        if not images:
             raise ClusterError(f"{name}: {error}") from error
-        report(f"Warning: {name} from {BUILDER} is not used: {error}.")
-    if len(candidates) <= 1:
-        return next(iter(candidates), None)
-    offers = [_offer(image) for image in candidates]
-    newest, *older = sorted(offers, key=attrgetter("named_at"), reverse=True)
+        report(f"Warning: {name} from {BUILD_COMMAND} is not used: {error}.")
+    if len(images) <= 1:
+        return next(iter(images), None)
+    candidates = [_as_candidate(image) for image in images]
+    newest, *older = sorted(candidates, key=attrgetter("named_at"), reverse=True)
     report(f"Taking {name} from {newest}, not the older one from {' or '.join(map(str, older))}.")
     return newest.image
 
 
-class _Offer(NamedTuple):
+class _Candidate(NamedTuple):
     """An image that competes with others of the same name."""
 
     image: BuiltImage | EngineImage
@@ -137,10 +137,10 @@ class _Offer(NamedTuple):
         return f"{self.origin} ({self.named_at.astimezone():%Y-%m-%d %H:%M:%S})"
 
 
-def _offer(image: BuiltImage | EngineImage) -> _Offer:
+def _as_candidate(image: BuiltImage | EngineImage) -> _Candidate:
     if isinstance(image, BuiltImage):
-        return _Offer(image, BUILDER, image.built_at)
-    return _Offer(image, image.engine.title(), image.named_at())
+        return _Candidate(image, BUILD_COMMAND, image.built_at)
+    return _Candidate(image, image.engine.title(), image.named_at())
 
 
 def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
@@ -196,7 +196,7 @@ def temporary_archive(image: BuiltImage | EngineImage) -> Iterator[Path]:
 
 def describe_missing(source: str) -> str:
     """Return the error for a source that is no file, and that `choose` has not found."""
-    places = [BUILDER, *(engine.title() for engine in ENGINES if shutil.which(engine))]
+    places = [BUILD_COMMAND, *(engine.title() for engine in ENGINES if shutil.which(engine))]
     return (
         f"{source} is neither a file nor an image of this machine (looked in: {', '.join(places)})"
     )

@@ -28,7 +28,7 @@ class Reader:
         self._path = path
         self._follow = follow
         self._file: BinaryIO | None = None
-        self._time = "1970-01-01T00:00:00Z"
+        self._last_timestamp = "1970-01-01T00:00:00Z"
 
     def close(self) -> None:
         if self._file:
@@ -41,7 +41,7 @@ class Reader:
                 self._file = Path(f"{self._path}.1").open("rb")  # noqa: SIM115
         with suppress(FileNotFoundError):  # rotated, and the new file does not exist yet
             current = self._path.stat()
-            if not (self._file and os.path.samestat(os.fstat(self._file.fileno()), current)):
+            if self._file is None or not os.path.samestat(os.fstat(self._file.fileno()), current):
                 # The path names a new file, so finish the previous one.
                 yield from self._read_to_end(is_final=True)
                 file = self._path.open("rb")
@@ -59,8 +59,8 @@ class Reader:
                 self._file.seek(-len(text), os.SEEK_CUR)
                 return
             if match := _TIME.match(text):
-                self._time = match[1].decode()
-            yield Line(self._time, service, text)
+                self._last_timestamp = match[1].decode()
+            yield Line(self._last_timestamp, service, text)
 
 
 def services(directory: Path, name: str = "") -> list[str]:
@@ -88,5 +88,7 @@ def batches(
                 reader = Reader(directory / f"{service}.log", follow=follow)
                 readers[service] = stack.enter_context(closing(reader))
             logs = (reader.lines() for reader in readers.values())
-            yield heapq.merge(*(lines if tail is None else deque(lines, tail) for lines in logs))
+            yield heapq.merge(
+                *(lines if tail is None else deque(lines, maxlen=tail) for lines in logs)
+            )
             tail = None

@@ -22,7 +22,7 @@ from pybernetes.services.nodeagent.core.node.report import memory_of
 PODS_NAMED_MAX = 20
 """How many of a node's pods an error names, the largest first."""
 POLL_INTERVAL_S = 0.05
-ACTIVE = "status.phase!=Succeeded,status.phase!=Failed"
+ACTIVE_PODS_SELECTOR = "status.phase!=Succeeded,status.phase!=Failed"
 
 
 def capacity_of(spec: ClusterSpec) -> Amounts:
@@ -50,14 +50,14 @@ def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> I
     requests = {
         f"{pod.metadata.namespace}/{pod.metadata.name}": requested(pod.spec) for pod in pods
     }
-    for resource, amount in capacity.items():
-        loss = old_capacity.get(resource, 0) - amount
-        remaining = max(0, allocatable.get(resource, 0) - loss)
+    for resource, new_capacity in capacity.items():
+        reduction = old_capacity.get(resource, 0) - new_capacity
+        remaining = max(0, allocatable.get(resource, 0) - reduction)
         by_pod = {
             pod: request[resource] for pod, request in requests.items() if request.get(resource)
         }
         total = sum(by_pod.values())
-        if loss > 0 and total > remaining:
+        if reduction > 0 and total > remaining:
             yield (
                 f"{node.metadata.name} would have {_format_amount(resource, remaining)} allocatable"
                 f" {resource}, but its pods request {_format_amount(resource, total)}:"
@@ -83,16 +83,16 @@ def _format_amount(resource: str, amount: int) -> str:
 def require_fit(spec: ClusterSpec) -> None:
     """Raise ClusterError if the spec's size would shrink a node below its pods' requests."""
 
-    async def find() -> list[str]:
+    async def find_shortages() -> list[str]:
         problems: list[str] = []
         async with _connect(spec) as client:
             for node in await _get_nodes(client, spec):
-                selector = f"spec.nodeName={node.metadata.name},{ACTIVE}"
+                selector = f"spec.nodeName={node.metadata.name},{ACTIVE_PODS_SELECTOR}"
                 pods = await client.list(Pod, field_selector=selector)
                 problems += shortages(node, pods.items, capacity_of(spec))
         return problems
 
-    if problems := asyncio.run(find()):
+    if problems := asyncio.run(find_shortages()):
         advice = "Delete or shrink these pods, or use --force, which leaves them running."
         raise ClusterError("\n  ".join(["the nodes keep their size:", *problems]) + f"\n{advice}")
 

@@ -79,8 +79,9 @@ def prepare(
         sockets = [*reserved] or networks.reserve_all(spec)
     if not reserved:
         # Each of these calls appends the sockets that reserve its ports to `sockets`.
-        reserved_api_port = ports.take(spec.api_port, sockets, spec.api_address)
-        if not reserved_api_port and saved is None and "api_port" not in overrides:
+        has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
+        may_choose_api_port = saved is None and "api_port" not in overrides
+        if not has_api_port and may_choose_api_port:
             spec = replace(spec, api_port=ports.free_port(claims=sockets))
         spec = replace(spec, ports=ports.choose(spec, still_running, sockets))
     if STORE_METRICS_VARIABLE in os.environ:
@@ -116,10 +117,12 @@ def _choose_networks(
     spec: ClusterSpec, overrides: Mapping[str, Any]
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Give a new cluster free CIDRs where no flag sets them; return the sockets that hold them."""
-    fixed = overrides.keys() & networks.FLAGS.keys()
+    given_networks = overrides.keys() & networks.FLAGS.keys()
     used_cidrs = data_dirs.cidrs_taken()
-    spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
-    return replace(spec, has_own_pod_cidr="pod_cidr" in fixed), sockets
+    spec, sockets = networks.choose(
+        spec, given_networks, used_cidrs, data_dirs.networks_last_used()
+    )
+    return replace(spec, has_own_pod_cidr="pod_cidr" in given_networks), sockets
 
 
 def save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> None:
@@ -163,8 +166,8 @@ def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     NETWORK process holds a rootless cluster's namespaces.
     """
     running = run_dir.running_pids(spec.run)
-    agents = [pid for name, pid in running.items() if name.startswith("node-")]
-    run_dir.end(agents, grace_s=0)  # on SIGTERM they may be configured to stop their pods
+    agent_pids = [pid for name, pid in running.items() if name.startswith("node-")]
+    run_dir.end(agent_pids, grace_s=0)  # on SIGTERM they may be configured to stop their pods
     survivors = (*old_proxy.NAMES, NETWORK)
     # STOP_ORDER has groups of name prefixes. In that order, leaders can release their Leases,
     # requests can finish, and the store's leadership can move. A last round stops all the rest.

@@ -29,28 +29,31 @@ PROBLEMS = {
 
 def observe(spec: ClusterSpec) -> Status | None:
     """Return the state of the cluster's processes and of its supervisor; None if it is down."""
-    pid = run_dir.locked_by(spec.run)
-    status = None if pid is None else _query_supervisor(spec)
+    supervisor_pid = run_dir.locked_by(spec.run)
+    status = None if supervisor_pid is None else _query_supervisor(spec)
     if status is not None:
         status.pop("exit_codes", None)  # only for the kind emulation; users get a row's `detail`
         runs_installed_code = launch.read(spec).code == code_version.installed()
         state = "running" if runs_installed_code else "outdated"
-        return {**status, "supervisor": {"state": state, "pid": pid}}
-    pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query
-    running = run_dir.running_pids(spec.run)
-    if pid is None and not running:
+        return {**status, "supervisor": {"state": state, "pid": supervisor_pid}}
+    supervisor_pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query
+    running_pids = run_dir.running_pids(spec.run)
+    if supervisor_pid is None and not running_pids:
         return None
     rows = [
         {
             "name": process.name,
-            "state": "unsupervised" if process.name in running else "stopped",
-            "pid": running.get(process.name, 0),
+            "state": "unsupervised" if process.name in running_pids else "stopped",
+            "pid": running_pids.get(process.name, 0),
             "restarts": 0,
             "detail": "",
         }
         for process in processes(spec)
     ]
-    supervisor = {"state": "dead" if pid is None else "unresponsive", "pid": pid or 0}
+    supervisor = {
+        "state": "dead" if supervisor_pid is None else "unresponsive",
+        "pid": supervisor_pid or 0,
+    }
     return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.cache import BuildCache
-from pybernetes.engine.core.references import parse
+from pybernetes.engine.core.references import parse as parse_reference
 from pybernetes.engine.images import built, location
 from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
@@ -60,7 +60,7 @@ def open_stores(spec: ClusterSpec | None, *, with_user: bool = False) -> Stores:
     if spec is None:
         return Stores(user=user)
     try:
-        return Stores(cluster=_store_of(spec), user=user)
+        return Stores(cluster=_store_of_cluster(spec), user=user)
     except ClusterError as error:
         if user is None:
             raise
@@ -171,34 +171,34 @@ def _open_layer_stores(store: Store | None) -> list[LayerStore]:
     return list(by_path.values())
 
 
-def _select(stores: Stores, text: str) -> tuple[Store, ImageEntry, Sequence[str]]:
+def _select(stores: Stores, reference: str) -> tuple[Store, ImageEntry, Sequence[str]]:
     """Return the image of a name or an ID, and the names to remove. Raises ClusterError."""
     for store in (stores.cluster, stores.user):
-        if store and (selected := _select_among(list(store.images()), text)):
+        if store and (selected := _select_among(list(store.images()), reference)):
             return store, *selected
     owner = "the cluster" if stores.cluster else "yours"
-    raise ClusterError(f"{text} is not an image of {owner}; `pybernetes images` lists them")
+    raise ClusterError(f"{reference} is not an image of {owner}; `pybernetes images` lists them")
 
 
 def _select_among(
-    entries: Sequence[ImageEntry], text: str
+    entries: Sequence[ImageEntry], reference: str
 ) -> tuple[ImageEntry, Sequence[str]] | None:
-    """Like `_select`, among the images of one store; None if `text` matches none."""
+    """Like `_select`, among the images of one store; None if `reference` matches none."""
     with suppress(ValueError):  # it may be an ID
-        name = str(parse(text))
+        name = str(parse_reference(reference))
         for entry in entries:
             if name in entry.names:
                 # An image's last tag takes its NAME@DIGEST references with it.
                 tags = {other for other in entry.names if "@" not in other}
                 names_to_remove = (name, *entry.names) if tags == {name} else (name,)
                 return entry, names_to_remove
-    prefix = ID_PREFIX.fullmatch(text)
+    prefix = ID_PREFIX.fullmatch(reference)
     if prefix is None:
         return None
     matches = [entry for entry in entries if entry.image.id.startswith(f"sha256:{prefix[1]}")]
     if len(matches) > 1:
         raise ClusterError(
-            f"{text} is the start of several image IDs; `pybernetes images` lists them"
+            f"{reference} is the start of several image IDs; `pybernetes images` lists them"
         )
     return (matches[0], matches[0].names) if matches else None
 
@@ -208,17 +208,19 @@ def _store_of_user() -> Store | None:
     return store if store and any(store.images()) else None
 
 
-def _store_of(spec: ClusterSpec) -> Store:
+def _store_of_cluster(spec: ClusterSpec) -> Store:
     """Return the store of a cluster that uses the process runtime. Raises ClusterError."""
     runtime = runtime_of(spec)
     if runtime != "process":
-        # This is an error. Its message mentions our build cache, which exists with any runtime.
+        # The error mentions our build cache, which exists with any runtime.
         cache = BuildCache(LayerStore(location.for_builds() or spec.image_store))
         size_mb = space_of(cache.base_images).build_cache_bytes / 1e6 if cache.path.exists() else 0
-        note = f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
+        cache_note = (
+            f". The build cache has {size_mb:.1f} MB, which `pybernetes images prune` frees"
+        )
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
-            f" `docker images` or `crictl images`{note if size_mb else ''}"
+            f" `docker images` or `crictl images`{cache_note if size_mb else ''}"
         )
     store = Store(spec.image_store)
     # Opening creates files, which root must not do in another user's data directory.

@@ -20,7 +20,7 @@ from pybernetes.cluster import (
 )
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component.rpc.transports import VARIABLE
+from pybernetes.component.rpc.transports import VARIABLE as TRANSPORT_VARIABLE
 from pybernetes.linux.process_title import set_process_title
 
 from .systemd import service as systemd
@@ -67,7 +67,7 @@ def supervise(
     also stops when the process `owner` exits.
     """
     # The services inherit this variable, which selects their implementation of gRPC.
-    os.environ[VARIABLE] = spec.transport
+    os.environ[TRANSPORT_VARIABLE] = spec.transport
     try:
         # A forked process issues the certificates while this one imports the supervisor.
         issuing = certificates.Issuing(spec)
@@ -79,14 +79,14 @@ def supervise(
     wait_for_scope()  # systemd created the scope during the import
     set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     try:
-        Supervisor(spec, sockets, _load_backups).run(issuing, owner, systemd.notify_started)
+        Supervisor(spec, sockets, _new_backup_schedule).run(issuing, owner, systemd.notify_started)
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1
     return 0
 
 
-def _load_backups() -> "Schedule":
+def _new_backup_schedule() -> "Schedule":
     from .backup.schedule import Schedule
 
     return Schedule()

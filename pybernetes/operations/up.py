@@ -103,11 +103,11 @@ def bring_up(
         started_s=started_s,
         timeout_s=timeout_s,
     )
-    supervisor = run_dir.locked_by(spec.run)  # its PID; None if no supervisor runs
+    supervisor_pid = run_dir.locked_by(spec.run)
     if saved and _changes_host_network(spec, saved) and launch.exists(spec):
         _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
-    if saved and supervisor is not None:
-        return _update_running_cluster(spec, saved, supervisor, request)
+    if saved and supervisor_pid is not None:
+        return _update_running_cluster(spec, saved, supervisor_pid, request)
 
     # No supervisor runs.
     if saved and not force:
@@ -115,20 +115,22 @@ def bring_up(
         if _shrinks_nodes(spec, saved, overrides):
             # Only a running cluster can tell whether its pods still fit, so it first starts with
             # the old size.
-            size = {key: value for key, value in overrides.items() if key in NODE_SIZE}
-            others = {key: value for key, value in overrides.items() if key not in NODE_SIZE}
-            bring_up(directory, name, others, timeout_s, owner, etcd_files)
-            return bring_up(directory, name, size, timeout_s)
+            size_overrides = {key: value for key, value in overrides.items() if key in NODE_SIZE}
+            other_overrides = {
+                key: value for key, value in overrides.items() if key not in NODE_SIZE
+            }
+            bring_up(directory, name, other_overrides, timeout_s, owner, etcd_files)
+            return bring_up(directory, name, size_overrides, timeout_s)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
-    spec, supervisor = _start(spec, saved, request, reserved)
+    spec, supervisor_pid = _prepare_and_start(spec, saved, request, reserved)
     # If the wait fails because a signal has killed the supervisor, that signal is reported. With
     # `new_supervisor`, a failed start stops the cluster again.
-    with control.reporting_signal(supervisor):
-        wait_ready(spec, timeout_s, started_s, new_supervisor=supervisor if was_down else None)
+    with control.reporting_signal(supervisor_pid):
+        wait_ready(spec, timeout_s, started_s, new_supervisor=supervisor_pid if was_down else None)
     return spec
 
 
-def _start(
+def _prepare_and_start(
     spec: ClusterSpec,
     saved: ClusterSpec | None,
     request: _Request,
@@ -142,40 +144,40 @@ def _start(
 
 
 def _update_running_cluster(
-    spec: ClusterSpec, saved: ClusterSpec, supervisor: int, request: _Request
+    spec: ClusterSpec, saved: ClusterSpec, supervisor_pid: int, request: _Request
 ) -> ClusterSpec:
     """Bring a running cluster from `saved` to `spec`, and to the installed code."""
-    is_outdated = launch.read(spec).code != code_version.running()
-    is_resized = _resizes_nodes(spec, request.overrides)
-    if is_resized:
+    runs_old_code = launch.read(spec).code != code_version.running()
+    must_resize = _resizes_nodes(spec, request.overrides)
+    if must_resize:
         from . import node_sizes  # slow to import, because it loads the API client
 
     # All checks come first, so that a refused command changes nothing.
-    if is_outdated and not request.force:
+    if runs_old_code and not request.force:
         require_spare_member(saved)
     local.require_member(spec)  # refuses a machine that is still joining, or was removed
     _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)  # a quorum of store members must still have their data
-    if is_resized and not request.force:
+    if must_resize and not request.force:
         # The check may start gRPC threads, after which this process could not fork services.
         forks.check_in_fork(partial(node_sizes.require_fit, spec))
 
     if request.overrides.keys() & BACKUP_SCHEDULE:
-        saved = _change_backups(saved, request.overrides, supervisor)
+        saved = _change_backups(saved, request.overrides, supervisor_pid)
     external_etcd.install(spec, request.etcd_content)
-    if is_outdated:
-        _kill_outdated(saved, supervisor)
+    if runs_old_code:
+        _kill_outdated_supervisor(saved, supervisor_pid)
         without_changes = replace(request, overrides={}, etcd_content={})
-        saved, supervisor = _start(saved, saved, without_changes)
+        saved, supervisor_pid = _prepare_and_start(spec=saved, saved=saved, request=without_changes)
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
     # The supervisor's count would include the nodes that the autoscaler has added.
     nodes_before = saved.nodes if spec.max_nodes else control.nodes(spec, request.timeout_s)
     if spec.nodes != nodes_before or request.overrides.keys() & NODE_SIZE:
-        spec = resizing.resize(spec, nodes_before, supervisor)
-    if is_resized:
+        spec = resizing.resize(spec, nodes_before, supervisor_pid)
+    if must_resize:
         node_sizes.wait_resized(spec, request.timeout_s)
-    with control.reporting_signal(supervisor):
+    with control.reporting_signal(supervisor_pid):
         wait_ready(spec, request.timeout_s, request.started_s)
     if not spec.max_nodes:  # otherwise the autoscaler adopts the surplus nodes
         resizing.remove_nodes(spec, range(spec.nodes + 1, nodes_before + 1))
@@ -196,13 +198,13 @@ def _shrinks_nodes(spec: ClusterSpec, saved: ClusterSpec, overrides: Mapping[str
 
 
 def _change_backups(
-    saved: ClusterSpec, overrides: Mapping[str, Any], supervisor: int
+    saved: ClusterSpec, overrides: Mapping[str, Any], supervisor_pid: int
 ) -> ClusterSpec:
     """Change the backup schedule of a running cluster; return the saved spec."""
     saved = replace(saved, **{name: overrides[name] for name in overrides.keys() & BACKUP_SCHEDULE})
     save_backup_credentials(saved, overrides)
     save(saved)
-    os.kill(supervisor, signal.SIGUSR1)  # it reads cluster.json again
+    os.kill(supervisor_pid, signal.SIGUSR1)  # it reads cluster.json again
     return saved
 
 
@@ -228,16 +230,16 @@ def require_spare_member(spec: ClusterSpec) -> None:
         forks.check_in_fork(partial(quorum.require_spare_member, spec))
 
 
-def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
+def _kill_outdated_supervisor(spec: ClusterSpec, supervisor_pid: int) -> None:
     """Kill a supervisor that runs old code.
 
     The first two steps raise if a successor would be unable to start; the old one then survives.
     """
     certificates.require_cas(spec, is_running=False)
-    settings = launch.hand_over(spec, supervisor)  # fails on a full disk
+    settings = launch.hand_over(spec, supervisor_pid)  # fails on a full disk
     print("The package has changed: restarting the services. Pods keep running.")
     print(f"Settings that are kept: {', '.join(sorted(settings)) or 'none'}", flush=True)
-    run_dir.end([supervisor], grace_s=0)  # on SIGTERM it would stop the pods
+    run_dir.end([supervisor_pid], grace_s=0)  # on SIGTERM it would stop the pods
 
 
 def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
@@ -261,9 +263,9 @@ def _desired_spec(
     directory: Path, name: str, overrides: Mapping[str, Any], saved: ClusterSpec | None
 ) -> ClusterSpec:
     """Return the saved or default spec with the flags applied. Raises ClusterError if invalid."""
-    has_networks = preflight.is_privileged() and overrides.get("runtime") != "fake"
+    is_privileged = preflight.is_privileged() and overrides.get("runtime") != "fake"
     context = data_dirs.context_of(directory)
-    defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
+    defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=is_privileged)
     requested = replace(defaults, **overrides)
     if "transport" not in overrides:
         requested = replace(requested, transport=platforms.default_transport(requested))

@@ -46,20 +46,20 @@ def add_command(commands: Commands) -> None:
         help="namespace of TARGET (default: the pod's)",
     )
     add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
-    why_parser.parse_known_args = partial(_parse, why_parser)  # type: ignore[method-assign]
+    why_parser.parse_known_args = partial(_parse_known_args, why_parser)  # type: ignore[method-assign]
 
 
-def _parse(why_parser: Parser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
+def _parse_known_args(why_parser: Parser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
     """Parse the arguments, and accept `KIND -n NAMESPACE NAME` as kubectl does.
 
     When a flag separates the two optional positional arguments, argparse may leave NAME among the
     unrecognized arguments. It is then taken from there.
     """
-    parsed, rest = Parser.parse_known_args(why_parser, *args)
+    parsed, unrecognized = Parser.parse_known_args(why_parser, *args)
     lacks_name = parsed.object and parsed.object_name is None
-    if lacks_name and rest and not rest[0].startswith("-"):
-        parsed.object_name = rest.pop(0)
-    return parsed, rest
+    if lacks_name and unrecognized and not unrecognized[0].startswith("-"):
+        parsed.object_name = unrecognized.pop(0)
+    return parsed, unrecognized
 
 
 def _why(arguments: argparse.Namespace) -> int:

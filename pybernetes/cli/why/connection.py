@@ -130,29 +130,31 @@ class _Evaluator:
         self._spec = spec
         self._pod_cidr = IPv4Network(rootless.pod_cidr(spec) if spec else ANY_NETWORK)
         self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
-        self._namespaces: dict[str, _NamespaceFacts] = {}
+        self._facts_by_namespace: dict[str, _NamespaceFacts] = {}
         self._pods_by_namespace: dict[str, Sequence[Pod]] = {}
         self._node_names: set[str] = set()
         """The nodes of all pods that are an end of a connection."""
 
     async def evaluate(self, query: Query) -> list[str]:
         """Return the verdicts, followed by any warnings."""
-        wanted = _parse_port(query.port)
+        port_filter = _parse_port(query.port)
         namespace = query.to_namespace or query.namespace
         source = await self._end_by_pod_name(query.namespace, query.pod)
         kind, _, name = query.to.partition("/")
         if name and kind in SERVICE_KINDS:
             service = await self._client.get(Service, name, namespace)
-            lines = await self._explain_service(source, service, wanted)
+            lines = await self._explain_service(source, service, port_filter)
             lines += await self._dns_warnings(source, query)
         elif name and kind in POD_KINDS:
             destination = await self._end_by_pod_name(namespace, name)
-            lines = _explain_direct(source, destination, wanted)
+            lines = _explain_direct(source, destination, port_filter)
         else:
-            lines = await self._explain_address(source, _parse_address(query.to), wanted)
+            lines = await self._explain_address(source, _parse_address(query.to), port_filter)
         return lines + await self._enforcement_warnings()
 
-    async def _explain_address(self, source: End, address: str, wanted: _PortFilter) -> list[str]:
+    async def _explain_address(
+        self, source: End, address: str, port_filter: _PortFilter
+    ) -> list[str]:
         """Explain connections to an IP: that of cluster DNS, a Service, a node, a pod or a host."""
         if self._spec is None:
             raise ClusterError(
@@ -161,13 +163,13 @@ class _Evaluator:
         if address != self._spec.dns_address:
             for service in await self._list_services(address, source.namespace):
                 if address in _addresses_of(service):
-                    return await self._explain_service(source, service, wanted)
-                port = _port_with_node_port(service, wanted)
+                    return await self._explain_service(source, service, port_filter)
+                port = _port_with_node_port(service, port_filter)
                 if port is not None and address in await self._node_addresses():
-                    service_port = _PortFilter(number=port.port, protocol=wanted.protocol)
+                    service_port = _PortFilter(number=port.port, protocol=port_filter.protocol)
                     return await self._explain_service(source, service, service_port)
         destination = await self._end_by_address(address, source.namespace)
-        return _explain_direct(source, destination, wanted)
+        return _explain_direct(source, destination, port_filter)
 
     async def _list_services(self, address: str, own_namespace: str) -> Sequence[Service]:
         """Return all Services or, if that is forbidden, those of `own_namespace`.
@@ -184,28 +186,28 @@ class _Evaluator:
             return services
 
     async def _explain_service(
-        self, source: End, service: Service, wanted: _PortFilter
+        self, source: End, service: Service, port_filter: _PortFilter
     ) -> list[str]:
         """Explain connections to the backends of each wanted port of a Service."""
         title = f"service {service.metadata.namespace}/{service.metadata.name}"
         ports = [
             port
             for port in service.spec.ports
-            if wanted.selects(port.name, port.protocol or TCP, port.port)
+            if port_filter.selects(port.name, port.protocol or TCP, port.port)
         ]
         if not ports:
             raise ClusterError(f"{title} has no such port")
         lines: list[str] = []
         for port in ports:
-            verdicts = await self._examine_backends(source, service, port)
+            findings = await self._examine_backends(source, service, port)
             protocol = port.protocol or TCP
-            lines += explanation.format_service(source, title, protocol, port.port, verdicts)
+            lines += explanation.format_service(source, title, protocol, port.port, findings)
         return lines
 
     async def _examine_backends(
         self, source: End, service: Service, port: ServicePort
     ) -> list[Finding]:
-        """Return the verdict for each backend of a Service's port."""
+        """Return the finding for each backend of a Service's port."""
         meta = service.metadata
         protocol = port.protocol or TCP
         if model.gateway_fronts(service):
@@ -221,11 +223,11 @@ class _Evaluator:
         # `Endpoints` picks the Service's backends as the proxy does, here for the traffic policy
         # Cluster. Without nodes there is no topology to prefer, so the backends of all zones count.
         no_nodes = Nodes({}, (), self._service_cidr)
-        verdicts = []
+        findings = []
         for address, target_port in Endpoints(port, slices.items, no_nodes).cluster(()):
             backend = await self._end_by_address(address, meta.namespace)
-            verdicts.append(explanation.examine(source, backend, protocol, target_port))
-        return verdicts
+            findings.append(explanation.examine(source, backend, protocol, target_port))
+        return findings
 
     async def _end_by_pod_name(self, namespace: str, name: str) -> End:
         """Return a pod that the user has named. A hostNetwork pod counts as its node."""
@@ -280,7 +282,7 @@ class _Evaluator:
         )
 
     async def _read_namespace(self, namespace: str) -> _NamespaceFacts:
-        if namespace not in self._namespaces:
+        if namespace not in self._facts_by_namespace:
             labels = None
             policies = None
             with suppress(Forbidden):
@@ -290,8 +292,8 @@ class _Evaluator:
                 specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
                 # As in the proxy, a policy that exceeds the size quota loses its rules.
                 policies = list(quota.parse_namespace(specs))
-            self._namespaces[namespace] = _NamespaceFacts(labels, policies)
-        return self._namespaces[namespace]
+            self._facts_by_namespace[namespace] = _NamespaceFacts(labels, policies)
+        return self._facts_by_namespace[namespace]
 
     async def _node_addresses(self) -> set[str]:
         nodes = (await self._client.list(Node)).items
@@ -319,36 +321,36 @@ class _Evaluator:
 
     async def _enforcement_warnings(self) -> list[str]:
         """Return a warning for each reason why one of the pods' nodes does not enforce policies."""
-        states = set()
+        enforcement_states = set()
         for name in self._node_names:
             with suppress(Forbidden, NotFound):
                 annotations = (await self._client.get(Node, name)).metadata.annotations
                 # The annotation's value is either ENFORCED or the reason why policies are not.
                 state = annotations.get(policy_table.ANNOTATION, "the node does not support them")
-                states.add(state)
-        reasons = sorted(states - {policy_table.ENFORCED})
+                enforcement_states.add(state)
+        reasons = sorted(enforcement_states - {policy_table.ENFORCED})
         return [f"Warning: NetworkPolicies are not enforced: {reason}" for reason in reasons]
 
 
-def _explain_direct(source: End, destination: End, wanted: _PortFilter) -> list[str]:
+def _explain_direct(source: End, destination: End, port_filter: _PortFilter) -> list[str]:
     """Explain connections that go straight to a pod or host, and not through a Service.
 
     If `--port` gives no number, the destination's declared ports are tried.
     """
-    if wanted.number:
-        ports = [(wanted.protocol, wanted.number)]
+    if port_filter.number:
+        ports = [(port_filter.protocol, port_filter.number)]
     else:
         ports = [
             (port.protocol, port.number)
             for port in (*destination.endpoint.ports, *destination.ports)
-            if wanted.selects(port.name, port.protocol, port.number)
+            if port_filter.selects(port.name, port.protocol, port.number)
         ]
     if not ports:
         raise ClusterError(f"{destination.name} declares no such port; give a number with --port")
     lines: list[str] = []
     for protocol, number in dict.fromkeys(ports):
-        verdict = explanation.examine(source, destination, protocol, number)
-        lines += explanation.format_direct(source, verdict)
+        finding = explanation.examine(source, destination, protocol, number)
+        lines += explanation.format_direct(source, finding)
     return lines
 
 
@@ -362,9 +364,9 @@ def _addresses_of(service: Service) -> list[str]:
     return [*service.spec.cluster_ips, *service.spec.external_ips, *load_balancer_ips]
 
 
-def _port_with_node_port(service: Service, wanted: _PortFilter) -> ServicePort | None:
+def _port_with_node_port(service: Service, port_filter: _PortFilter) -> ServicePort | None:
     """Return the port of a Service whose nodePort is the wanted one, or None."""
     for port in service.spec.ports:
-        if port.node_port == wanted.number and (port.protocol or TCP) == wanted.protocol:
+        if port.node_port == port_filter.number and (port.protocol or TCP) == port_filter.protocol:
             return port
     return None

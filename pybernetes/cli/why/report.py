@@ -43,8 +43,8 @@ from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.operations.doctor import findings as host_findings
 from pybernetes.operations.doctor import pasting
-from pybernetes.operations.doctor.findings import moved_ports, of_host, with_hint
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
 from ..arguments import running_control_plane
@@ -114,8 +114,8 @@ async def _explain_unreachable(
         if not isinstance(cause, errors.Forbidden):
             error = cause
     # The second text is Kubernetes' wording for a failed check of /livez.
-    is_store = error.message == errors.NO_QUORUM or "[-]etcd failed" in error.message
-    reason = "it cannot reach a quorum of the store" if is_store else error
+    is_store_down = error.message == errors.NO_QUORUM or "[-]etcd failed" in error.message
+    reason = "it cannot reach a quorum of the store" if is_store_down else error
     findings, gaps, _ = await _diagnose_machines(spec)
     causes = [finding.summary for finding in findings] + [gap.reason for gap in gaps]
     return " ".join(
@@ -158,8 +158,8 @@ async def _connect(
             f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), "default"
         )
         return await resources.enter_async_context(connection_to(admin)), spec
-    names_local_cluster = arguments.name is not None or arguments.data_dir is not None
-    named_cluster = running_control_plane(arguments) if names_local_cluster else None
+    has_cluster_flag = arguments.name is not None or arguments.data_dir is not None
+    named_cluster = running_control_plane(arguments) if has_cluster_flag else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
     connection = await resources.enter_async_context(opening)
     if named_cluster and not is_same_cluster(named_cluster, connection.access):
@@ -202,7 +202,7 @@ class _Reporter:
     async def report_objects(self, kind: str) -> str:
         """Report on the named object or, if `kind` is empty, on all objects with that name."""
         try:
-            objects, gaps = await self._find(kind)
+            objects, gaps = await self._find_objects(kind)
             diagnosis = await report.of_objects(
                 self._connection, self._addresses, objects, can_resize_nodes=self._can_resize_nodes
             )
@@ -211,26 +211,28 @@ class _Reporter:
                 with suppress(errors.ApiError):
                     diagnosis = Report([], [Gap.of("API server", error)])
                     return await self._format_output(
-                        diagnosis, subject="", reply=await self._ask_scheduler()
+                        diagnosis, subject="", scheduler_reply=await self._ask_scheduler()
                     )
             raise
-        reply = None
+        scheduler_reply = None
         notes: list[str] = []
         for ref, tree in objects.items():
             if ref.resource == "nodes":
                 diagnosis = await self._with_machines(diagnosis, ref)
             elif ref.resource == "services" and self._spec:
                 # A rootless cluster cannot bind some ports; note which ones it uses instead.
-                notes += moved_ports(self._spec, msgspec.convert(tree, Service))
+                notes += host_findings.moved_ports(self._spec, msgspec.convert(tree, Service))
             elif ref.resource == "pods":
                 try:
-                    reply = await self._ask_scheduler()
+                    scheduler_reply = await self._ask_scheduler()
                 except errors.ApiError as error:
                     gaps.append(Gap.of("scheduler", error))
         diagnosis = diagnosis._replace(gaps=diagnosis.gaps + gaps)
-        return await self._format_output(diagnosis, ", ".join(map(str, objects)), reply, notes)
+        return await self._format_output(
+            diagnosis, ", ".join(map(str, objects)), scheduler_reply, notes
+        )
 
-    async def _find(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
+    async def _find_objects(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
         """Return the objects with the name, at least one, and the kinds that were not searched.
 
         Raises ApiError, ClusterError.
@@ -262,7 +264,8 @@ class _Reporter:
         """Add the control-plane machines that are down: all, or only that of `node`."""
         findings, gaps, _ = await _diagnose_machines(self._spec)
         # A finding's chain of causes starts with the affected object, here the machine's Node.
-        findings = [finding for finding in findings if node in (None, finding.chain[0])]
+        if node is not None:
+            findings = [finding for finding in findings if finding.chain[0] == node]
         return Report(findings + diagnosis.findings, diagnosis.gaps + gaps, diagnosis.checked)
 
     async def report_pod_on_node(self, node: str) -> str:
@@ -283,13 +286,13 @@ class _Reporter:
         self,
         diagnosis: Report,
         subject: str,
-        reply: ExplainReply | None = None,
+        scheduler_reply: ExplainReply | None = None,
         notes: Sequence[str] = (),
     ) -> str:
         """Return the output as text or JSON.
 
         `subject` says what was examined, such as "the cluster", for the message that nothing was
-        found. An empty subject omits that message. `reply` is the scheduler's explanation of a pod.
+        found. An empty subject omits that message.
         """
         diagnosis = diagnosis._replace(findings=await self._adapt_to_host(diagnosis.findings))
         if self._arguments.json:
@@ -299,12 +302,14 @@ class _Reporter:
                 "checked": diagnosis.checked,
                 "notes": notes,
             }
-            if reply is not None:
-                tree["scheduler"] = MessageToDict(reply, always_print_fields_with_no_presence=True)
+            if scheduler_reply is not None:
+                tree["scheduler"] = MessageToDict(
+                    scheduler_reply, always_print_fields_with_no_presence=True
+                )
             return orjson.dumps(tree).decode()
         paragraphs = []
-        if reply is not None:
-            lines = scheduling.lines(f"{self._namespace}/{self._name}", reply)
+        if scheduler_reply is not None:
+            lines = scheduling.lines(f"{self._namespace}/{self._name}", scheduler_reply)
             paragraphs.append("\n".join(map(printable, lines)))
         if subject and not diagnosis.findings:
             paragraphs.append(report.no_findings(diagnosis, subject))
@@ -320,8 +325,10 @@ class _Reporter:
                 client = self._connection.client
                 # Add hints for typical errors in logs, and findings for the host's firewall rules
                 # and routes that block pods.
-                hinted = [await with_hint(spec, client, finding) for finding in findings]
-                findings = of_host(spec) + hinted
+                hinted = [
+                    await host_findings.with_hint(spec, client, finding) for finding in findings
+                ]
+                findings = host_findings.of_host(spec) + hinted
             add_cluster_flag = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
             findings = reword_findings(findings, add_cluster_flag)
         return [replace(finding, steps=self._pastable_steps(finding.steps)) for finding in findings]

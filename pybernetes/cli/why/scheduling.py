@@ -72,15 +72,15 @@ def format_node(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
 
 def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     """Yield the lines of the scheduler's explanation."""
-    refused = sum(len(refusal.nodes) for refusal in reply.refusals)
-    count = refused + len(reply.candidates)
+    refused_count = sum(len(refusal.nodes) for refusal in reply.refusals)
+    node_count = refused_count + len(reply.candidates)
     if reply.node:
         yield f"{pod} is on {reply.node}" + (f", {reply.state}" if reply.state else "")
     else:
         yield f"{pod} {reply.state or 'has no node yet'}"
-    if count:
+    if node_count:
         opening = "If it were rescheduled now, " if reply.node else "Now "
-        yield f"{opening}{len(reply.candidates)} of {count} nodes could run it."
+        yield f"{opening}{len(reply.candidates)} of {node_count} nodes could run it."
     for refusal in reply.refusals:
         if reply.node in refusal.nodes:
             yield f"{reply.node} could not: {', '.join(refusal.reasons)} ({refusal.plugin})"
@@ -94,8 +94,9 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
             if candidate.node == reply.node
         ]
         yield from _score_table(reply, top_candidates)
-        if more := len(reply.candidates) - len(top_candidates):
-            yield f"{more} more feasible, with total scores down to {reply.candidates[-1].total}"
+        if hidden_count := len(reply.candidates) - len(top_candidates):
+            lowest_score = reply.candidates[-1].total
+            yield f"{hidden_count} more feasible, with total scores down to {lowest_score}"
     if reply.refusals:
         yield ""
         yield from table(

@@ -29,14 +29,14 @@ _TOKEN_FRAGMENT: Final = re.compile(rb"\.\d+\.[\d*]")
 """A part of every token. Its literal first byte makes the search much faster."""
 _IP_BLOCK: Final = re.compile(rb'("ipBlock":\{[^{}]*\})')
 """The ipBlock of a NetworkPolicy."""
-_EMBEDDED: Final = re.compile(
+_START_OF_LONGER_WORD: Final = re.compile(
     rb"(?:[A-Za-z](?<!\\[nrt])(?<!\\u00\w\w)"  # a letter, unless it ends an escape of JSON,
     rb"|\w\."  # or a word and a dot,
     rb'|"image":"[^"]+)\Z'  # or the start of an image reference
 )
 """Matches the text before a token if the token is only part of a longer word or an image's tag."""
 CONTEXT_BYTES: Final = 300
-"""How far before a token `_EMBEDDED` looks: enough for the name of an image."""
+"""How far before a token `_START_OF_LONGER_WORD` looks: enough for the name of an image."""
 
 Report = Callable[[str], object]
 """Receives a token that was left unchanged, but may be wrong in the copy."""
@@ -51,10 +51,10 @@ class Moves:
             for old, new in networks.items()
             if _prefix(old) != _prefix(new)
         }
-        self._prefixes = {
+        self._new_prefix_by_old = {
             _prefix(str(old)): _prefix(str(new)) for old, new in self.networks.items()
         }
-        """The new prefix for each old one, such as `10.97.` for `10.96.`."""
+        """Such as `{"10.96.": "10.97."}`."""
 
     def apply(self, text: bytes, report: Report) -> bytes:
         """Return the moved text. `report` gets each value that may be wrong in the copy."""
@@ -78,15 +78,15 @@ class Moves:
         first, prefix_length, last = (group.decode() for group in match.groups(b""))
         addresses = [address for address in (first, last) if address]  # a wildcard has none
         is_in_old_network = any(
-            end.startswith(tuple(self._prefixes)) for end in addresses or [token]
+            bound.startswith(tuple(self._new_prefix_by_old)) for bound in addresses or [token]
         )
         is_wide_cidr = bool(prefix_length) and int(prefix_length) < PREFIX_BITS
         if not (is_in_old_network or is_wide_cidr):
             return original
 
-        before = match.string[max(0, match.start() - CONTEXT_BYTES) : match.start()]
+        preceding_text = match.string[max(0, match.start() - CONTEXT_BYTES) : match.start()]
         next_byte = match.string[match.end() : match.end() + 1]
-        is_part_of_word = _EMBEDDED.search(before) or next_byte.isalpha()
+        is_part_of_word = _START_OF_LONGER_WORD.search(preceding_text) or next_byte.isalpha()
         # Wildcards, parts of longer words and invalid addresses never move.
         if not first or is_part_of_word or not all(map(_is_address, addresses)):
             if is_in_old_network:
@@ -94,7 +94,7 @@ class Moves:
             return original
 
         # In http://10.96.3.4/8, the 8 is a path.
-        is_url = before.endswith(b"://") and not first.endswith(".0.0")
+        is_url = preceding_text.endswith(b"://") and not first.endswith(".0.0")
         if is_wide_cidr and not is_url:
             if self._still_covers(first, int(prefix_length)):
                 return original
@@ -106,7 +106,7 @@ class Moves:
     def _move_address(self, match: re.Match[bytes]) -> bytes:
         address = match[0].decode()
         prefix = _prefix(address)
-        return (self._prefixes.get(prefix, prefix) + address.removeprefix(prefix)).encode()
+        return (self._new_prefix_by_old.get(prefix, prefix) + address.removeprefix(prefix)).encode()
 
     def _still_covers(self, address: str, bits: int) -> bool:
         """Return whether a CIDR wider than /16 is right as it is, as 10.0.0.0/8 usually is.
@@ -115,7 +115,7 @@ class Moves:
         """
         wide = IPv4Network((address, bits), strict=False)
         if str(wide.network_address) != address:  # a host with its network, or a mistake
-            return _prefix(address) not in self._prefixes
+            return _prefix(address) not in self._new_prefix_by_old
         return all(new.subnet_of(wide) for old, new in self.networks.items() if old.subnet_of(wide))
 
 

@@ -38,7 +38,7 @@ LEASES = "leases.json"
 SUMS = "SHA256SUMS"
 FILE_BYTES_MAX = 64 << 20
 """The limit for one file in the archive: the size of the largest gRPC message."""
-MEMORY_SHARE = 3
+MEMORY_FACTOR = 3
 """A restore needs about three times the size of the keys and values in memory."""
 BLOCK_BYTES = tarfile.BLOCKSIZE
 GZIP_MAGIC = b"\x1f\x8b"
@@ -49,12 +49,12 @@ GZIP_LEVEL = 3
 SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
 HEAD_BYTES = 64 << 10
 """The manifest is sure to lie within this many bytes from the start of an archive."""
-NUMBER_MAX = 2**62
+REVISION_MAX = 2**62
 """The largest store revision that a manifest may state."""
 TTL_MAX_S = 9_000_000_000
 FRAMES_MAX = 500_000
 """The number of frames that SHA256SUMS has room to list: 2 TB of uncompressed data."""
-_FRAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
+_FRAME_NAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
 
 T = TypeVar("T")
 Leases = dict[int, int]
@@ -69,7 +69,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The version of pybernetes that wrote the archive."""
     time: str
     machine: str
-    revision: Annotated[int, msgspec.Meta(ge=1, le=NUMBER_MAX)]
+    revision: Annotated[int, msgspec.Meta(ge=1, le=REVISION_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,14 +84,14 @@ class Backup:
     """The offset and size of each frame in the file, by part."""
 
 
-class _Version(msgspec.Struct, frozen=True):
+class _ManifestVersion(msgspec.Struct, frozen=True):
     """The manifest fields that all formats share."""
 
     format: int
     version: str
 
 
-class _Time(_Version, frozen=True):
+class _ManifestTime(_ManifestVersion, frozen=True):
     """The manifest fields that `time_of` reads."""
 
     time: str
@@ -109,32 +109,32 @@ class Writer:
             gzip.GzipFile("", "wb", GZIP_LEVEL, file) if manifest.format == FORMAT else None
         )
         self._file = self._gzip or file
-        self._frames = 0
+        self._frame_count = 0
         self._time_s = int(timestamps.parse(manifest.time).timestamp())
-        self._sums: list[bytes] = []
-        self._pages = 0
-        self._add(MANIFEST, msgspec.json.encode(manifest))
-        self._add(CONTROL_PLANE, control_plane)
+        self._checksum_lines: list[bytes] = []
+        self._page_count = 0
+        self._add_file(MANIFEST, msgspec.json.encode(manifest))
+        self._add_file(CONTROL_PLANE, control_plane)
 
     def add_page(self, keys: Iterable[KeyValue]) -> None:
         """Add the next keys, which follow the previous ones in key order."""
-        self._pages += 1
-        self._add(_page_name(self._pages), pb.RangeResponse(kvs=keys).SerializeToString())
+        self._page_count += 1
+        self._add_file(_page_name(self._page_count), pb.RangeResponse(kvs=keys).SerializeToString())
 
     def add_leases(self, leases: Leases) -> None:
         """Add the leases of all keys."""
-        self._add(LEASES, msgspec.json.encode(leases))
+        self._add_file(LEASES, msgspec.json.encode(leases))
 
     def add_frame(self, part: str, frame: bytes) -> None:
         """Add the next frame of a part."""
-        self._frames += 1
-        if self._frames > FRAMES_MAX:
+        self._frame_count += 1
+        if self._frame_count > FRAMES_MAX:
             raise ClusterError("cannot save more than 2 TB of volumes and images")
-        self._add(f"parts/{part}/{self._frames:06d}.zst", frame)
+        self._add_file(f"parts/{part}/{self._frame_count:06d}.zst", frame)
 
     def finish(self) -> None:
         """Complete the archive. The file stays open."""
-        self._add(SUMS, b"".join(self._sums))
+        self._add_file(SUMS, b"".join(self._checksum_lines))
         self._file.write(bytes(2 * BLOCK_BYTES))  # two zero blocks end a tar file
         self.close()
 
@@ -143,7 +143,7 @@ class Writer:
         if self._gzip is not None:
             self._gzip.close()
 
-    def _add(self, name: str, content: bytes) -> None:
+    def _add_file(self, name: str, content: bytes) -> None:
         if len(content) > FILE_BYTES_MAX:
             raise ClusterError(f"cannot back up {name}: it is over {FILE_BYTES_MAX >> 20} MiB")
         info = tarfile.TarInfo(name)
@@ -152,21 +152,21 @@ class Writer:
         info.mtime = self._time_s
         for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(_padding_bytes(info.size))):
             self._file.write(chunk)
-        self._sums.append(_checksum_line(name, content))
+        self._checksum_lines.append(_checksum_line(name, content))
 
 
-def verify(file: IO[bytes], name: str) -> None:
-    """Check a whole archive, one page at a time. Raises ClusterError, prefixed with `name`."""
-    _read(file, name, keeps_keys=False)
+def verify(file: IO[bytes], location: str) -> None:
+    """Check a whole archive, one page at a time. Raises ClusterError, prefixed with `location`."""
+    _read_archive(file, location, keeps_keys=False)
 
 
-def read(file: IO[bytes], name: str) -> Backup:
-    """Verify and load an archive. Raises ClusterError, prefixed with `name`."""
+def read(file: IO[bytes], location: str) -> Backup:
+    """Verify and load an archive. Raises ClusterError, prefixed with `location`."""
     file.seek(0)
     # A small gzip file could fill the memory, so check its size before keeping its keys.
     if file.read(len(GZIP_MAGIC)) == GZIP_MAGIC:
-        verify(file, name)
-    return _read(file, name, keeps_keys=True)
+        verify(file, location)
+    return _read_archive(file, location, keeps_keys=True)
 
 
 def time_of(head: bytes) -> str | None:
@@ -175,13 +175,13 @@ def time_of(head: bytes) -> str | None:
         if head.startswith(GZIP_MAGIC):
             head = zlib.decompressobj(GZIP_WBITS).decompress(head, HEAD_BYTES)
         _, manifest_json = next(_read_files(io.BytesIO(head)))
-        time = _decode(MANIFEST, manifest_json, _Time).time
+        time = _decode(MANIFEST, manifest_json, _ManifestTime).time
     except (_Invalid, EOFError, zlib.error):
         return None
     return time if time.isprintable() else None
 
 
-def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
+def _read_archive(file: IO[bytes], location: str, *, keeps_keys: bool) -> Backup:
     file.seek(0)
     start = file.read(len(SNAPSHOT_MAGIC))
     file.seek(0)
@@ -192,15 +192,15 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
                 " `pybernetes-store snapshot restore`"
             )
         if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
-            return _parse(_read_files(file), file, keeps_keys=keeps_keys)
+            return _parse_files(_read_files(file), file, keeps_keys=keeps_keys)
         with gzip.GzipFile("", "rb", fileobj=file) as decompressed:
-            return _parse(_read_files(decompressed), plain_file=None, keeps_keys=keeps_keys)
+            return _parse_files(_read_files(decompressed), plain_file=None, keeps_keys=keeps_keys)
     except _Invalid as error:
-        raise ClusterError(f"{name}: {error}") from None
+        raise ClusterError(f"{location}: {error}") from None
     except EOFError:
-        raise ClusterError(f"{name}: the archive is truncated") from None
+        raise ClusterError(f"{location}: the archive is truncated") from None
     except (gzip.BadGzipFile, zlib.error) as error:
-        raise ClusterError(f"{name}: the archive is damaged: {error}") from None
+        raise ClusterError(f"{location}: the archive is damaged: {error}") from None
 
 
 def _read_files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
@@ -208,11 +208,11 @@ def _read_files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]
 
     `tarfile.open` is not used: it reads extension headers of any size into memory.
     """
-    sums: list[bytes] = []
-    budget_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
+    checksum_lines: list[bytes] = []
+    budget_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_FACTOR
     while True:
-        info = _parse_header(stream.read(BLOCK_BYTES), is_first=not sums)
-        is_frame = _FRAME.fullmatch(info.name)  # frames are not kept in memory
+        info = _parse_header(stream.read(BLOCK_BYTES), is_first=not checksum_lines)
+        is_frame = _FRAME_NAME.fullmatch(info.name)  # frames are not kept in memory
         budget_bytes -= BLOCK_BYTES + (0 if is_frame else info.size)
         if budget_bytes < 0:
             raise _Invalid("the archive is too large for this machine's memory")
@@ -224,9 +224,9 @@ def _read_files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]
             raise _Invalid(f"the archive is damaged after {info.name!r}")
         if info.name == SUMS:
             break
-        sums.append(_checksum_line(info.name, content))
+        checksum_lines.append(_checksum_line(info.name, content))
         yield info.name, content
-    if content != b"".join(sums):
+    if content != b"".join(checksum_lines):
         raise _Invalid(f"the archive is damaged: its files do not match {SUMS}")
     end = stream.read(2 * tarfile.RECORDSIZE)  # reaching the end makes gzip check its CRC
     if len(end) < 2 * BLOCK_BYTES:
@@ -236,17 +236,17 @@ def _read_files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]
 
 
 def _parse_header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
-    foreign = "this is not a backup archive"
+    not_a_backup = "this is not a backup archive"
     try:
         info = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
     except tarfile.HeaderError:
         if is_first:
-            raise _Invalid(foreign if block else "the file is empty") from None
+            raise _Invalid(not_a_backup if block else "the file is empty") from None
         if len(block) < BLOCK_BYTES or not any(block):
             raise EOFError from None
         raise _Invalid("the archive is damaged: invalid tar header") from None
     if is_first and info.name != MANIFEST:
-        raise _Invalid(f"{foreign}: it starts with {info.name!r}, not {MANIFEST}")
+        raise _Invalid(f"{not_a_backup}: it starts with {info.name!r}, not {MANIFEST}")
     if info.type != tarfile.REGTYPE:
         raise _Invalid(f"{info.name!r} in the archive is not a regular file")
     if not 0 <= info.size <= FILE_BYTES_MAX:
@@ -254,7 +254,7 @@ def _parse_header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
     return info
 
 
-def _parse(
+def _parse_files(
     files: Iterator[tuple[str, bytes]], plain_file: IO[bytes] | None, *, keeps_keys: bool
 ) -> Backup:
     """Check the order and the content of an archive's `files`, and return the backup.
@@ -267,29 +267,30 @@ def _parse(
     if manifest.format == FORMAT_WITH_PARTS and plain_file is None:
         raise _Invalid("the archive was compressed again; decompress it with gunzip")
     # `files` ends at SHA256SUMS, so that is the name to report in place of a missing file.
-    name, control_plane = next(files, (SUMS, b""))
-    _expect(name, CONTROL_PLANE)
+    end_of_files = (SUMS, b"")
+    name, control_plane = next(files, end_of_files)
+    _require_name(name, CONTROL_PLANE)
     keys: list[KeyValue] = []
     used_leases: set[int] = set()
     last_key = b""
-    pages = 0
-    name, content = next(files, (SUMS, b""))
-    while name == _page_name(pages + 1):
+    page_count = 0
+    name, content = next(files, end_of_files)
+    while name == _page_name(page_count + 1):
         page = _parse_page(name, content, last_key)
         last_key = page[-1].key
-        pages += 1
+        page_count += 1
         used_leases.update(record.lease for record in page if record.lease)
         if keeps_keys:
             keys += page
-        name, content = next(files, (SUMS, b""))
-    _expect(name, LEASES if pages else _page_name(1))  # there must be at least one page
+        name, content = next(files, end_of_files)
+    _require_name(name, LEASES if page_count else _page_name(1))  # there must be at least one page
     leases = _decode(name, content, dict[int, int])
     are_ttls_valid = all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values())
     if leases.keys() != used_leases or not are_ttls_valid:
         raise _Invalid(f"the archive is damaged: {LEASES} does not match the keys")
     backup = Backup(manifest, control_plane, keys, leases)
     for name, content in files:
-        frame = _FRAME.fullmatch(name)
+        frame = _FRAME_NAME.fullmatch(name)
         if plain_file is None or manifest.format == FORMAT or not frame:
             raise _Invalid(f"the archive has {name!r} where {SUMS} should be")
         # The frame and its padding have just been read, so step back over both.
@@ -299,7 +300,7 @@ def _parse(
 
 
 def _parse_manifest(content: bytes) -> Manifest:
-    version = _decode(MANIFEST, content, _Version)
+    version = _decode(MANIFEST, content, _ManifestVersion)
     if version.format not in (FORMAT, FORMAT_WITH_PARTS):
         raise _Invalid(
             f"the archive has format {version.format}, from pybernetes {version.version!r}; this"
@@ -332,7 +333,7 @@ def _decode(name: str, content: bytes, kind: type[T]) -> T:
         raise _Invalid(f"the archive is damaged: {name}: {error}") from None
 
 
-def _expect(name: str, expected: str) -> None:
+def _require_name(name: str, expected: str) -> None:
     if name != expected:
         raise _Invalid(f"the archive has {name!r} where {expected} should be")
 

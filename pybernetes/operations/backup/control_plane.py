@@ -36,7 +36,7 @@ REQUIRED_FILES = (
 """The files without which a cluster cannot be restored."""
 
 
-class _Content(msgspec.Struct, frozen=True):
+class _ControlPlaneFile(msgspec.Struct, frozen=True):
     """The layout of control-plane.json. Its `settings` override the same fields of `spec`."""
 
     spec: dict[str, Any]
@@ -65,25 +65,27 @@ def collect(spec: ClusterSpec) -> Shared:
 
 def encode(spec: ClusterSpec, shared: Shared) -> bytes:
     """Return the content of control-plane.json."""
-    portable = {name: value for name, value in asdict(spec).items() if name not in LOCAL_FIELDS}
+    portable_fields = {
+        name: value for name, value in asdict(spec).items() if name not in LOCAL_FIELDS
+    }
     return msgspec.json.encode(
-        _Content(portable, **asdict(shared), machines=roster.saved_copy(spec))
+        _ControlPlaneFile(portable_fields, **asdict(shared), machines=roster.saved_copy(spec))
     )
 
 
 def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machines]:
     """Parse control-plane.json, for a cluster in `data_dir`. Raises ClusterError."""
-    types: dict[str, Any] = {
+    type_by_field: dict[str, Any] = {
         field.name: field.type for field in fields(ClusterSpec) if field.name not in LOCAL_FIELDS
     }
 
     def convert(values: dict[str, Any]) -> dict[str, Any]:
-        if unknown := sorted(values.keys() - types.keys()):
+        if unknown := sorted(values.keys() - type_by_field.keys()):
             raise ClusterError(f"the archive has the setting {unknown[0]!r}: upgrade pybernetes")
-        return {name: msgspec.convert(value, types[name]) for name, value in values.items()}
+        return {name: msgspec.convert(value, type_by_field[name]) for name, value in values.items()}
 
     try:
-        decoded = msgspec.json.decode(content, type=_Content)
+        decoded = msgspec.json.decode(content, type=_ControlPlaneFile)
         spec = ClusterSpec(data_dir, **(convert(decoded.spec) | convert(decoded.settings)))
         # Validate the address and ports that each machine reported, except for removed machines.
         for machine in core.present(decoded.machines).values():

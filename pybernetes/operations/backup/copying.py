@@ -38,13 +38,14 @@ from . import (
 CREATION_FIELDS = ("stores", *networks.FLAGS)
 """The fields that only a new cluster can choose."""
 
-# Headings and warnings for the user.
-CHANGED = "Besides pods, nodes, Services and their endpoints, these objects have new addresses:"
-RENAMED = "Pods have new UIDs, so these objects have new names:"
-LEFT = "These values were left alone, and may still mean the original's networks:"
-NOT_SAVED = "Not in the archive, and shared with every other cluster here that uses them:"
-FIXED_PORTS = "Only the first cluster on this machine gets these ports on 127.0.0.1:"
-SHARED_NETWORK = (
+NEW_ADDRESSES_HEADING = (
+    "Besides pods, nodes, Services and their endpoints, these objects have new addresses:"
+)
+NEW_NAMES_HEADING = "Pods have new UIDs, so these objects have new names:"
+LEFT_ALONE_HEADING = "These values were left alone, and may still mean the original's networks:"
+NOT_SAVED_HEADING = "Not in the archive, and shared with every other cluster here that uses them:"
+FIXED_PORTS_HEADING = "Only the first cluster on this machine gets these ports on 127.0.0.1:"
+SHARED_NETWORK_WARNING = (
     "Pods share the host's network, so one that listens on all addresses takes that port, and its"
     " clients, from the other copies. To prevent that, add --rootless-network isolated."
 )
@@ -69,7 +70,7 @@ def create(
         shared_config = restoring.for_machine(shared_config, spec, original)
         # Drop the endpoints and leases of the original's control plane.
         records = takeover.restored_keys(backup.keys, spec, is_drill=False)
-        report = _rewrite(records, original, spec)
+        report_lines = _relocate_records(records, original, spec)
         # Mark the pods as not ready, since none runs yet. Those that were Ready are awaited later.
         pods_to_await = relocation.power_off(records, spec)
         # Then write them. A failure must not remove a directory that the user has provided, which
@@ -87,31 +88,35 @@ def create(
             progress.write(directory, marker)
             sync_directory(directory)
             save(spec)
-            notes = unpack(spec, file, backup.parts)
+            warnings = unpack(spec, file, backup.parts)
             restoring.install(spec, shared_config, replace(backup, keys=records))
             on_failure.pop_all()
-    for line in report:
+    for line in report_lines:
         print(line)
     if pods_to_await and not (spec.privileged or spec.has_rootless_network):
-        notes.append(SHARED_NETWORK)
+        warnings.append(SHARED_NETWORK_WARNING)
     if not backup.parts:
-        notes.append("This is a backup, which has neither images nor the data of volumes.")
-    notes += outside.listing(NOT_SAVED, outside.volumes(records, spec))
-    notes += outside.listing(FIXED_PORTS, outside.host_ports(records, spec))
-    for note in notes:
+        warnings.append("This is a backup, which has neither images nor the data of volumes.")
+    warnings += outside.listing(NOT_SAVED_HEADING, outside.volumes(records, spec))
+    warnings += outside.listing(FIXED_PORTS_HEADING, outside.host_ports(records, spec))
+    for note in warnings:
         print(f"Warning: {note}")
     return pods_to_await, reservations
 
 
-def _rewrite(records: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec) -> list[str]:
+def _relocate_records(
+    records: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec
+) -> list[str]:
     """Fit the objects to the copy in place; return what to tell the user."""
     pod_cidr = networks.private_pod_cidr(spec) if spec.has_rootless_network else spec.pod_cidr
     changes = relocation.relocate(records, original, spec, pod_cidr)
-    report = [f"Moved {', '.join(changes.networks)}."] if changes.networks else []
-    report += outside.listing(CHANGED, changes.changed)
+    report_lines = [f"Moved {', '.join(changes.networks)}."] if changes.networks else []
+    report_lines += outside.listing(NEW_ADDRESSES_HEADING, changes.changed)
     if spec.privileged:  # the host's interfaces and containers are named after pod UIDs
-        report += outside.listing(RENAMED, relocation.renew_pod_uids(records, SystemIds().uid))
-    return report + outside.listing(f"Warning: {LEFT}", changes.left)
+        report_lines += outside.listing(
+            NEW_NAMES_HEADING, relocation.renew_pod_uids(records, SystemIds().uid)
+        )
+    return report_lines + outside.listing(f"Warning: {LEFT_ALONE_HEADING}", changes.left)
 
 
 def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str]:
@@ -133,11 +138,11 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
             store = Store(spec.image_store)
             store.open()
             on_failure.callback(_remove_images, store, store.layers.names())
-        notes = parts.unpack(programs, spec.data_dir, file, places)
+        warnings = parts.unpack(programs, spec.data_dir, file, places)
         if engine_images.PART in places:
-            notes += engine_images.load(spec, parts.Source(file.fileno(), places))
+            warnings += engine_images.load(spec, parts.Source(file.fileno(), places))
         on_failure.pop_all()
-    return notes
+    return warnings
 
 
 def _remove_images(store: Store, layers_before: set[str]) -> None:
@@ -189,10 +194,9 @@ def _spec_of_copy(
     spec = reconcile(spec, replace(spec, **overrides), frozenset(overrides))
     if "images" in backup.parts and (spec.runtime != "process" or spec.images == "never"):
         raise ClusterError("--from: the archive's images need the process runtime, with images")
-    if lost := set(original.node_numbers) - set(spec.node_numbers):
-        raise ClusterError(
-            f"--from: the copy needs the node {original.node_name(min(lost))}; remove it afterwards"
-        )
+    if lost_nodes := set(original.node_numbers) - set(spec.node_numbers):
+        node_name = original.node_name(min(lost_nodes))
+        raise ClusterError(f"--from: the copy needs the node {node_name}; remove it afterwards")
     return spec
 
 
@@ -200,14 +204,13 @@ def _reserve_addresses(
     spec: ClusterSpec, overrides: Mapping[str, Any]
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose networks and ports; return the spec with them, and the sockets that reserve them."""
-    # The networks that flags have set must not be chosen anew.
-    fixed = overrides.keys() & networks.FLAGS.keys()
+    given_networks = overrides.keys() & networks.FLAGS.keys()
     validate(spec)
     preflight.check_flags(spec, overrides)
     # The archive's own networks rank first, so no address changes if they are free.
     ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}
-    spec, reservations = networks.choose(spec, fixed, data_dirs.cidrs_taken(), ranks)
-    spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
+    spec, reservations = networks.choose(spec, given_networks, data_dirs.cidrs_taken(), ranks)
+    spec = replace(spec, has_own_pod_cidr="pod_cidr" in given_networks)
     has_api_port = ports.take(spec.api_port, reservations, spec.api_address)
     if not has_api_port and "api_port" not in overrides:
         spec = replace(spec, api_port=ports.free_port(claims=reservations))

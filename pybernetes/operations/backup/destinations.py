@@ -59,7 +59,9 @@ class Directory:
             raise ClusterError(f"{path} is not a regular file")
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._remove_abandoned(name)
-        descriptor, partial = tempfile.mkstemp(prefix=f"{name}.", suffix=PARTIAL, dir=self._path)
+        descriptor, partial_path = tempfile.mkstemp(
+            prefix=f"{name}.", suffix=PARTIAL, dir=self._path
+        )
         try:
             with errors_at(path), open(descriptor, "w+b") as file:
                 # The lock tells `_remove_abandoned` in other processes that this file is in use.
@@ -68,9 +70,9 @@ class Directory:
                 yield file
                 file.flush()
                 sync(descriptor)
-                os.replace(partial, path)
+                os.replace(partial_path, path)
         finally:
-            Path(partial).unlink(missing_ok=True)
+            Path(partial_path).unlink(missing_ok=True)
         with errors_at(path):
             sync_directory(self._path)
 

@@ -17,7 +17,7 @@ from typing import IO, Any, Final
 import orjson
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.engine.core.references import parse
+from pybernetes.engine.core import references
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.runtime.docker import loaded
 
@@ -30,44 +30,46 @@ PART: Final = "engine-images"
 LOADED_PART: Final = "loaded-images"
 """A JSON list of Docker's saved images that were loaded, not pulled. Older archives lack it."""
 OCI_NAME: Final = "io.containerd.image.name"
-DIFFERENT: Final = (
+DIFFERENT_IMAGES_HEADING: Final = (
     "These tags name other images now than when they were saved. They were left alone, so the copy"
     " runs the current images. For the saved ones, remove the tags first, or add --runtime process:"
 )
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
-_IMAGE: Final = re.compile(rb'"(?:image|reference)":"([!#-\[\]-~]+)"')
+_IMAGE_FIELD: Final = re.compile(rb'"(?:image|reference)":"([!#-\[\]-~]+)"')
 """A JSON field that may name an image. Its value is printable ASCII without escapes."""
 
 
 def named_in(value: bytes) -> set[str]:
     """Return the fully qualified images of a stored object."""
-    return _qualified_names(name.decode() for name in _IMAGE.findall(value))
+    return _qualified_names(name.decode() for name in _IMAGE_FIELD.findall(value))
 
 
 def _qualified_names(names: Iterable[str]) -> set[str]:
     qualified = set()
     for name in names:
         with suppress(ValueError):  # any field may be called `image`
-            qualified.add(str(parse(name)))
+            qualified.add(str(references.parse(name)))
     return qualified
 
 
-def pack(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Frames:
-    """Yield the frames of those `named` images that the engine has. Raises ClusterError."""
+def pack(spec: ClusterSpec, runtime: str, wanted_images: Collection[str]) -> parts.Frames:
+    """Yield the frames of those `wanted_images` that the engine has. Raises ClusterError."""
     if runtime == "docker":
-        export = ["docker", "image", "save"]
+        export_command = ["docker", "image", "save"]
     else:
-        export = [*ctr_images(spec), "export", "-"]
-    tags = _list_tags(spec, runtime)
-    names = sorted(tags.keys() & named)
+        export_command = [*ctr_images(spec), "export", "-"]
+    digest_by_tag = _list_tags(spec, runtime)
+    names = sorted(digest_by_tag.keys() & wanted_images)
     if not names:
         return
-    for frame in parts.compress(_stream_output((*export, *names))):
+    for frame in parts.compress(_stream_output((*export_command, *names))):
         yield PART, frame
     loaded_names = [
         name
         for name in names
-        if loaded.is_recorded(spec.image_store, parse(name), f"sha256:{tags[name]}")
+        if loaded.is_recorded(
+            spec.image_store, references.parse(name), f"sha256:{digest_by_tag[name]}"
+        )
     ]
     if loaded_names:
         for frame in parts.compress([orjson.dumps(loaded_names)]):
@@ -120,26 +122,27 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
     from .. import images
 
     runtime = images.runtime_of(spec)
-    engine_tags = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
+    engine_digests = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
     with NamedTemporaryFile(dir=spec.data_dir, prefix="images.", suffix=".partial") as file:
         with parts.decoding():
             file.writelines(source.contents(PART))
-        archive_tags = remove_tags(file.file, unwanted=engine_tags)
-        if archive_tags.keys() - engine_tags.keys():
+        archive_digests = remove_tags(file.file, unwanted=engine_digests)
+        has_new_tags = bool(archive_digests.keys() - engine_digests.keys())
+        if has_new_tags:
             images.load_image(spec, file.name, name="")
-    differing = [
+    differing_tags = [
         name
-        for name in archive_tags.keys() & engine_tags.keys()
-        if engine_tags[name] not in archive_tags[name]
+        for name in archive_digests.keys() & engine_digests.keys()
+        if engine_digests[name] not in archive_digests[name]
     ]
     if runtime == "docker" and LOADED_PART in source.places:  # the archive has that part
         # Images that were loaded by hand must not be pulled. Record that also for the ones that
         # were skipped above because Docker already had them.
         with parts.decoding():
             loaded_names = orjson.loads(b"".join(source.contents(LOADED_PART)))
-        present_names = sorted(engine_tags.keys() & loaded_names)
+        present_names = sorted(engine_digests.keys() & loaded_names)
         record_loaded(spec, [EngineImage("docker", name) for name in present_names])
-    return outside.listing(DIFFERENT, sorted(differing))
+    return outside.listing(DIFFERENT_IMAGES_HEADING, sorted(differing_tags))
 
 
 def remove_tags(file: IO[bytes], unwanted: Collection[str]) -> dict[str, set[str]]:

@@ -24,7 +24,7 @@ REGISTRY = (b"/registry/", b"/registry0")
 
 An external etcd may have other keys, which are not the cluster's.
 """
-LOADING = b"/registry/pybernetes-restore"
+RESTORE_ID_KEY = b"/registry/pybernetes-restore"
 """The key that holds the ID of the restore in progress, so that the same restore can be retried."""
 
 PROBE_S = 5.0
@@ -58,25 +58,25 @@ class Connection:
     """A connection to one server that is part of a quorum."""
 
     def __init__(self, channel: grpc.aio.Channel, revision: int) -> None:
-        self._kv = pb_grpc.KVStub(channel)
-        self._leases = pb_grpc.LeaseStub(channel)
+        self._kv_stub = pb_grpc.KVStub(channel)
+        self._lease_stub = pb_grpc.LeaseStub(channel)
         self.revision = revision
         """The snapshot revision, which includes every write acknowledged before connecting."""
 
-    async def pages(self, keys: tuple[bytes, bytes]) -> AsyncIterator[Sequence[KeyValue]]:
+    async def pages(self, key_range: tuple[bytes, bytes]) -> AsyncIterator[Sequence[KeyValue]]:
         """Yield a range of keys as of `revision`, in order."""
-        start, end = keys
+        start, end = key_range
         limit = PAGE_KEYS
         while True:
             request = pb.RangeRequest(key=start, range_end=end, limit=limit, revision=self.revision)
             try:
-                page = await self._kv.Range(request, timeout=CALL_S)
+                page = await self._kv_stub.Range(request, timeout=CALL_S)
             except grpc.RpcError as error:
                 if error.code() != grpc.StatusCode.RESOURCE_EXHAUSTED or limit == 1:
                     raise
                 limit = max(1, limit // PAGE_SHRINK_FACTOR)
                 continue
-            if records := [record for record in page.kvs if record.key != LOADING]:
+            if records := [record for record in page.kvs if record.key != RESTORE_ID_KEY]:
                 yield records
             if not page.more:
                 return
@@ -87,22 +87,22 @@ class Connection:
         ttls = {}
         for id in ids:
             request = pb.LeaseTimeToLiveRequest(ID=id)
-            ttls[id] = max(0, (await self._leases.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
+            ttls[id] = max(0, (await self._lease_stub.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
         return ttls
 
-    async def count(self, keys: tuple[bytes, bytes]) -> int:
+    async def count(self, key_range: tuple[bytes, bytes]) -> int:
         """Return the number of keys in a range."""
-        start, end = keys
+        start, end = key_range
         request = pb.RangeRequest(key=start, range_end=end, count_only=True)
-        return int((await self._kv.Range(request, timeout=CALL_S)).count)
+        return int((await self._kv_stub.Range(request, timeout=CALL_S)).count)
 
     async def require_writable(self) -> None:
         """Check the right to write, without writing: etcd also authorizes the branch not taken."""
-        put = pb.RequestOp(request_put=pb.PutRequest(key=LOADING))
+        put = pb.RequestOp(request_put=pb.PutRequest(key=RESTORE_ID_KEY))
         # A transaction without comparisons always succeeds, so this put never runs.
-        await self._kv.Txn(pb.TxnRequest(failure=[put]), timeout=CALL_S)
+        await self._kv_stub.Txn(pb.TxnRequest(failure=[put]), timeout=CALL_S)
 
-    async def _visible_keys(self) -> tuple[bytes, bytes]:
+    async def _readable_range(self) -> tuple[bytes, bytes]:
         """Return the range of all keys, or REGISTRY if this user may not read the others."""
         try:
             await self.count(ALL_KEYS)
@@ -114,58 +114,63 @@ class Connection:
 
     async def require_empty(self, restore_id: str) -> None:
         """Raise ClusterError if there are keys, unless the restore with this ID wrote them."""
-        marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
+        marker = await self._kv_stub.Range(pb.RangeRequest(key=RESTORE_ID_KEY), timeout=CALL_S)
         if [record.value for record in marker.kvs] == [restore_id.encode()]:
             return
-        if count := await self.count(await self._visible_keys()):
+        if count := await self.count(await self._readable_range()):
             raise ClusterError(
                 f"--etcd-servers: this etcd is not empty (keys: {count}); a backup is restored only"
                 " into an empty one"
             )
 
-    async def load(self, restore_id: str, keys: Sequence[KeyValue], leases: Leases) -> None:
+    async def load(
+        self, restore_id: str, records: Sequence[KeyValue], ttls_by_old_id: Leases
+    ) -> None:
         """Write keys and leases into an empty etcd, or over an earlier attempt of this restore.
 
-        `leases` has the remaining seconds by old lease ID. Each lease is granted anew, with a new
-        ID.
+        Each lease is granted anew, with a new ID.
         """
         await self.require_empty(restore_id)
-        await self._kv.Put(pb.PutRequest(key=LOADING, value=restore_id.encode()), timeout=CALL_S)
-        first, last = await self._visible_keys()
+        await self._kv_stub.Put(
+            pb.PutRequest(key=RESTORE_ID_KEY, value=restore_id.encode()), timeout=CALL_S
+        )
+        first, last = await self._readable_range()
         # Delete what an earlier attempt has written, except for the marker.
-        for start, end in ((first, LOADING), (LOADING + b"\0", last)):
+        for start, end in ((first, RESTORE_ID_KEY), (RESTORE_ID_KEY + b"\0", last)):
             request = pb.DeleteRangeRequest(key=start, range_end=end)
-            await self._kv.DeleteRange(request, timeout=CALL_S)
-        ordered = sorted(keys, key=lambda record: (record.lease, record.mod_revision))
-        for old_lease, group in groupby(ordered, key=lambda record: record.lease):
-            lease = await self._grant(leases[old_lease]) if old_lease else 0
+            await self._kv_stub.DeleteRange(request, timeout=CALL_S)
+        ordered = sorted(records, key=lambda record: (record.lease, record.mod_revision))
+        for old_lease_id, group in groupby(ordered, key=lambda record: record.lease):
+            new_lease_id = (
+                await self._grant_lease(ttls_by_old_id[old_lease_id]) if old_lease_id else 0
+            )
             try:
-                for puts in _transactions(group, lease):
-                    await self._kv.Txn(pb.TxnRequest(success=puts), timeout=CALL_S)
+                for puts in _transactions(group, new_lease_id):
+                    await self._kv_stub.Txn(pb.TxnRequest(success=puts), timeout=CALL_S)
             except grpc.RpcError as error:
                 # If the new lease has expired already, its other keys would be deleted anyway.
-                has_expired = lease and error.code() == grpc.StatusCode.NOT_FOUND
+                has_expired = new_lease_id and error.code() == grpc.StatusCode.NOT_FOUND
                 if not has_expired:
                     raise
 
-    async def _grant(self, ttl_s: int) -> int:
+    async def _grant_lease(self, ttl_s: int) -> int:
         request = pb.LeaseGrantRequest(TTL=max(ttl_s, TTL_MIN_S))
-        return int((await self._leases.LeaseGrant(request, timeout=CALL_S)).ID)
+        return int((await self._lease_stub.LeaseGrant(request, timeout=CALL_S)).ID)
 
 
-def _transactions(keys: Iterable[KeyValue], lease: int) -> Iterator[list[pb.RequestOp]]:
+def _transactions(records: Iterable[KeyValue], lease_id: int) -> Iterator[list[pb.RequestOp]]:
     """Yield the puts of these keys, in batches that each fit into a transaction."""
     puts: list[pb.RequestOp] = []
-    size = 0
-    for record in keys:
-        added = len(record.key) + len(record.value)
-        if puts and (len(puts) == TXN_KEYS or size + added > TXN_BYTES):
+    batch_bytes = 0
+    for record in records:
+        record_bytes = len(record.key) + len(record.value)
+        if puts and (len(puts) == TXN_KEYS or batch_bytes + record_bytes > TXN_BYTES):
             yield puts
             puts = []
-            size = 0
-        put = pb.PutRequest(key=record.key, value=record.value, lease=lease)
+            batch_bytes = 0
+        put = pb.PutRequest(key=record.key, value=record.value, lease=lease_id)
         puts.append(pb.RequestOp(request_put=put))
-        size += added
+        batch_bytes += record_bytes
     yield puts
 
 

@@ -39,7 +39,7 @@ from pybernetes.primitives.batches import batches
 
 from . import parts
 
-INDEX: Final = "images"
+INDEX_PART: Final = "images"
 # These two are read at import, before this program enters a user namespace.
 HOST_IDS = user_namespace.host_ids()
 IS_HOST_ROOT = privileges.is_host_root()
@@ -79,7 +79,7 @@ def pack(data_dir: Path) -> None:
     store = Store(data_dir / "images")
     packed_layers: dict[str, Layer] = {}
     images = []
-    loaded_before = _loaded_names(store)
+    loaded_names_before = _loaded_names(store)
     for entry in store.images():
         image = entry.image
         names = {}
@@ -95,7 +95,7 @@ def pack(data_dir: Path) -> None:
                     packed_layers[layer_name] = _pack_layer(
                         store.layer(layer_name), len(packed_layers) + 1
                     )
-            is_recorded = layer_store.is_recorded(store.layer(image.layers[0]))
+            has_recorded_owners = layer_store.is_recorded(store.layer(image.layers[0]))
         images.append(
             Image(
                 id=image.id,
@@ -103,18 +103,18 @@ def pack(data_dir: Path) -> None:
                 document=dict(image.document),
                 names=names,
                 layers=[packed_layers[name] for name in reversed(image.layers)],
-                has_owners=IS_HOST_ROOT or is_recorded or has_owners(image.layers[0]),
+                has_owners=IS_HOST_ROOT or has_recorded_owners or has_owners(image.layers[0]),
             )
         )
     # A name that was added or removed during the packing does not count as lost.
-    expected_names = loaded_before & _loaded_names(store)
-    packed_names = {name for saved in images for name in saved.names}
+    expected_names = loaded_names_before & _loaded_names(store)
+    packed_names = {name for packed in images for name in packed.names}
     if lost := expected_names - packed_names:
         raise OSError(
             f"the layers of {', '.join(sorted(lost))} were deleted or replaced; `pybernetes load`"
             " restores an image, and `pybernetes images prune` forgets it"
         )
-    parts.emit_values(INDEX, images)
+    parts.emit_values(INDEX_PART, images)
 
 
 def _loaded_names(store: Store) -> set[str]:
@@ -135,12 +135,13 @@ def _pack_layer(directory: Path, number: int) -> Layer:
             yield content
 
     parts.emit(f"layer-{number}", contents())
-    return Layer(directory.name.removesuffix(OWNERS_SUFFIX), number, f"sha256:{digest.hexdigest()}")
+    chain = directory.name.removesuffix(OWNERS_SUFFIX)
+    return Layer(chain=chain, number=number, diff_id=f"sha256:{digest.hexdigest()}")
 
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Add the images to a new cluster, and unpack the layers that the user does not have."""
-    images = sorted(source.values(INDEX, Image), key=lambda image: image.has_owners)
+    images = sorted(source.values(INDEX_PART, Image), key=lambda image: image.has_owners)
     # The images without owners come first. They must get neither subordinate IDs nor records, so
     # the store switches to keeping owners only at the first image that has them.
     store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
@@ -170,42 +171,42 @@ def _start_keeping_owners(store: UnpackingStore) -> UnpackingStore:
     return UnpackingStore(store.path, detect_owner_keeping())
 
 
-async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) -> None:
+async def _add_image(store: UnpackingStore, packed: Image, source: parts.Source) -> None:
     """Add an image and its names, with the store's own layers if it has them all."""
 
-    async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
+    async def frames_of(blob: Blob) -> AsyncGenerator[bytes, None]:
         for frame in source.frames(f"layer-{blob.digest}"):
             yield frame
 
     image = StoredImage(
-        id=saved.id, layers=(), size_bytes=saved.size_bytes, document=saved.document
+        id=packed.id, layers=(), size_bytes=packed.size_bytes, document=packed.document
     )
     with ExitStack() as locks:
-        if reused := _with_existing_layers(store, image, saved, locks):
+        if reused := _with_existing_layers(store, image, packed, locks):
             image = reused
         else:
-            # `layers.ensure` unpacks what `content` yields for each blob. So a blob's "digest" is
+            # `layers.ensure` unpacks what `frames_of` yields for each blob. So a blob's "digest" is
             # the N of the part `layer-N` here.
-            blobs = [Blob(str(layer.number), 0) for layer in saved.layers]
-            diff_ids = [layer.diff_id for layer in saved.layers]
-            layer_names = await layers.ensure(store, blobs, diff_ids, content, locks)
+            blobs = [Blob(str(layer.number), 0) for layer in packed.layers]
+            diff_ids = [layer.diff_id for layer in packed.layers]
+            layer_names = await layers.ensure(store, blobs, diff_ids, frames_of, locks)
             image = replace(image, layers=layer_names)
         store.add(image)
-        for name, (digest, keys) in saved.names.items():
-            store.tag(replace(image, digest=digest, keys=keys), [name])
+        for name, (digest, credential_hashes) in packed.names.items():
+            store.tag(replace(image, digest=digest, keys=credential_hashes), [name])
 
 
 def _with_existing_layers(
-    store: UnpackingStore, image: StoredImage, saved: Image, locks: ExitStack
+    store: UnpackingStore, image: StoredImage, packed: Image, locks: ExitStack
 ) -> StoredImage | None:
     """Return the image with the store's own copies of its layers, locked; None if any is missing.
 
     Layers with owners are preferred. Those without are not used if unpacking would restore owners.
     """
     for suffix in (OWNERS_SUFFIX, ""):
-        layer_names = tuple(layer.chain + suffix for layer in reversed(saved.layers))
+        layer_names = tuple(layer.chain + suffix for layer in reversed(packed.layers))
         candidate = replace(image, layers=layer_names)
-        loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
+        loses_owners = packed.has_owners and user_namespace.has_subordinate_ids() and not suffix
         if not loses_owners and store.reuse(candidate, locks):
             return candidate
     return None

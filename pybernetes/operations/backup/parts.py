@@ -42,8 +42,8 @@ FRAME_BYTES: Final = 4 << 20
 """A frame ends once it has this much uncompressed data."""
 FRAME_BYTES_MAX: Final = 64 << 20
 """The most that one frame may decompress to."""
-LEVEL: Final = 1
-THREADS: Final = min(4, os.cpu_count() or 1)
+COMPRESSION_LEVEL: Final = 1
+COMPRESSION_THREADS: Final = min(4, os.cpu_count() or 1)
 """Compression is quick and parallel, because containers are paused meanwhile."""
 
 T = TypeVar("T")
@@ -56,10 +56,10 @@ Frames = Generator[tuple[str, bytes], None, None]
 def compress(contents: Iterable[bytes]) -> Iterator[bytes]:
     """Compress each byte string into a frame, in parallel; yield the frames in order."""
     pending: deque[Future[bytes]] = deque()
-    with ThreadPoolExecutor(THREADS) as pool:
+    with ThreadPoolExecutor(COMPRESSION_THREADS) as pool:
         for content in contents:
-            pending.append(pool.submit(zstd.compress, content, LEVEL))
-            if len(pending) > THREADS:
+            pending.append(pool.submit(zstd.compress, content, COMPRESSION_LEVEL))
+            if len(pending) > COMPRESSION_THREADS:
                 yield pending.popleft().result()
         yield from (future.result() for future in pending)
 
@@ -108,22 +108,23 @@ def emit_values(part: str, values: Iterable[object]) -> None:
     emit(part, (encode([*map(msgspec.Raw, batch)]) for batch in encoded_batches))
 
 
-def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
-    """Call a program's `pack` or `unpack`, as its command line says."""
+def main(pack_parts: Callable[[Path], None], unpack_parts: Callable[[Path, Source], None]) -> None:
+    """Pack or unpack a program's parts, as its command line says."""
     # Linux only; `backup` imports this module on macOS too
     from pybernetes.engine.host.owner_keeping import gain_access_to_container_files
 
-    command, data_dir, *descriptor = sys.argv[1:]
+    command, data_dir, *extra_arguments = sys.argv[1:]
     try:
         gain_access_to_container_files()
         if command == "pack":
-            pack(Path(data_dir))
+            pack_parts(Path(data_dir))
             sys.stdout.flush()
         else:
             end_with_parent(sys.stdout.fileno())
             places = msgspec.json.decode(sys.stdin.buffer.read())
             with decoding():
-                unpack(Path(data_dir), Source(int(descriptor[0]), places))
+                archive_descriptor = int(extra_arguments[0])
+                unpack_parts(Path(data_dir), Source(archive_descriptor, places))
     except (OSError, ClusterError) as error:
         cause = getattr(error, "strerror", None)
         path = getattr(error, "filename", None)
@@ -132,14 +133,14 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
         sys.exit(cause or str(error))
 
 
-def end_with_parent(descriptor: int) -> None:
+def end_with_parent(parent_pipe: int) -> None:
     """Have this process killed when its parent ends, so that it cannot disturb a second attempt.
 
-    `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
+    `parent_pipe` is a pipe or socket to the parent, which shows whether it has ended already.
     """
     die_with_parent()
     poller = select.poll()
-    poller.register(descriptor, 0)  # a hang-up is reported even with an empty event mask
+    poller.register(parent_pipe, 0)  # a hang-up is reported even with an empty event mask
     if poller.poll(0):
         sys.exit(1)
 
@@ -168,9 +169,9 @@ def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Pla
     with ExitStack() as stack:
         outputs = []
         for program in programs:
-            subject = f"cannot unpack the {program}"
+            error_prefix = f"cannot unpack the {program}"
             child = stack.enter_context(
-                _run_program(program, subject, "unpack", data_dir, file.fileno())
+                _run_program(program, error_prefix, "unpack", data_dir, file.fileno())
             )
             assert child.stdin is not None
             assert child.stdout is not None
@@ -183,12 +184,9 @@ def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Pla
 
 @contextmanager
 def _run_program(
-    program: str, subject: str, command: str, data_dir: Path, *descriptors: int
+    program: str, error_prefix: str, command: str, data_dir: Path, *descriptors: int
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a program, and wait for it after the block.
-
-    If it fails, this raises a ClusterError that starts with `subject`.
-    """
+    """Start a program, and wait for it after the block. Raises ClusterError if it fails."""
     argv = (*own_process.command(f"{__package__}.{program}"), command, data_dir, *descriptors)
     pipe = subprocess.PIPE
     with subprocess.Popen(
@@ -199,6 +197,6 @@ def _run_program(
             yield child
             cause = child.stderr.read().decode(errors="replace").strip()
             if status := child.wait():
-                raise ClusterError(f"{subject}: {cause or f'exit status {status}'}")
+                raise ClusterError(f"{error_prefix}: {cause or f'exit status {status}'}")
         finally:
             child.kill()

@@ -23,7 +23,7 @@ from . import etcd, progress, replacing, restoring, saving, stores, takeover
 from .destinations import SUFFIX, Directory
 from .progress import Progress
 
-ARCHIVE = f"survivor{SUFFIX}"
+ARCHIVE_NAME = f"survivor{SUFFIX}"
 
 
 def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
@@ -40,7 +40,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         marker = progress.read(spec.data_dir)
         if marker is None or not marker.is_recovery:
             progress.refuse_half_restored(spec.data_dir)
-            marker = _begin(spec, is_confirmed=is_confirmed)
+            marker = _stop_and_archive(spec, is_confirmed=is_confirmed)
         backup = restoring.read(marker.archive, spec=None)
         # The old store's data is moved next to the archive, and kept there.
         replaced_dir = Path(marker.archive).parent
@@ -49,7 +49,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
         replacing.set_aside(spec.data_dir, replaced_dir)
         # The epoch numbers the store's incarnations. A new one keeps the old store's members out.
-        spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
+        spec = takeover.new_epoch(spec, specs=(spec,), now_s=SystemClock().now().timestamp())
         save(spec)
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         replacing.write_store(spec, replace(backup, keys=keys))
@@ -60,32 +60,32 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
     return spec
 
 
-def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
+def _stop_and_archive(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
     """Get confirmation, stop the services, and save the survivor's data as an archive."""
-    _refuse_quorum(spec)
+    _require_no_quorum(spec)
     print(_summary(spec, saving.read_offline(spec)), flush=True)
     if not is_confirmed:
         _confirm()
-        _refuse_quorum(spec)
+        _require_no_quorum(spec)
     replacing.stop_control_plane(spec)
     # The supervisor has just ended, so stopping its systemd service leaves the pods running.
     systemd.stop(spec.data_dir)
     target = Directory(replacing.new_directory(spec.data_dir))
-    saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
+    saving.save(spec, target, ARCHIVE_NAME, saving.read_offline(spec, warns=False).state)
     marker = Progress(
-        secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True
+        secrets.token_hex(16), target.url(ARCHIVE_NAME), is_replacing=True, is_recovery=True
     )
     progress.write(spec.data_dir, marker)
     sync_directory(spec.data_dir)
     return marker
 
 
-def _refuse_quorum(spec: ClusterSpec) -> None:
+def _require_no_quorum(spec: ClusterSpec) -> None:
     """Raise ClusterError if the store has a quorum, with or without this machine."""
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
-    restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
-    if quorate := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
+    restored_server = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
+    if quorate := peers.with_quorum(spec, {**restored_server, **_other_servers(spec)}):
         raise ClusterError(
             f"the store has a quorum without this machine, at {peers.describe(quorate)}: there is"
             " nothing to recover; see `pybernetes status` here and there"

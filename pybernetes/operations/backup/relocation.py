@@ -3,8 +3,7 @@
 This module does no I/O.
 
 Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4. The
-functions change *records*: the store's key-value pairs, each of which holds one object. Every
-parameter named `keys` holds such records.
+functions change *records*: the store's key-value pairs, each of which holds one object.
 
 `Moves.apply(text, report)` returns a text with its addresses translated to the new networks. It
 calls `report` with each *doubt*: a value that it left alone because translating it is unsafe, such
@@ -39,7 +38,7 @@ LEASES: Final = b"/registry/coordination.k8s.io/leases/"
 SECRETS: Final = b"/registry/secrets/"
 CONFIG_MAPS: Final = b"/registry/configmaps/"
 EVENTS: Final = b"/registry/events/"
-ASSIGNED: Final = (
+ADDRESS_RECORDING_PREFIXES: Final = (
     PODS,
     SERVICES,
     NODES,
@@ -88,9 +87,9 @@ def _path_mover(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
     return lambda text: text.replace(old_dir, new_dir)
 
 
-def objects(keys: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue, Json]]:
+def objects(records: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue, Json]]:
     """Yield the records of one resource with their objects. Raises ClusterError."""
-    for record in keys:
+    for record in records:
         if not record.key.startswith(prefix):
             continue
         if record.value.startswith(ENCRYPTED):
@@ -100,7 +99,7 @@ def objects(keys: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue,
 
 
 def relocate(
-    keys: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_cidr: str
+    records: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_cidr: str
 ) -> Changes:
     """Move the addresses and paths in all records, in place. Raises ClusterError.
 
@@ -109,57 +108,59 @@ def relocate(
     # A spec from a backup archive has no data directory. The first Node reveals it: an annotation
     # names the root of its local volumes, three levels below the data directory. That Node's
     # podCIDR is the network in which the pods really were.
-    networks = {}
-    for _, node in objects(keys, NODES):
+    actual_pod_networks = {}
+    for _, node in objects(records, NODES):
         root = node["metadata"].get("annotations", {}).get(local_volumes.ROOT)
         if root and node["metadata"]["name"] == old.node_name(1):
             old = replace(old, data_dir=Path(root).parent.parent.parent)
-            networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
-    moves = _moves(old, new, networks)
+            actual_pod_networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
+    moves = _moves(old, new, actual_pod_networks)
     move_paths = _path_mover(old, new)
-    changed = []
-    left = []
-    for record in keys:
+    changed_objects = []
+    doubtful_objects = []
+    for record in records:
         doubts: list[str] = []
-        _rename(record, moves.apply(record.key, doubts.append))
+        _change_key(record, moves.apply(record.key, doubts.append))
         if record.value.startswith(ENCRYPTED):
             continue
         value = moves.apply(record.value, doubts.append)
-        if value != record.value and not record.key.startswith(ASSIGNED):
-            changed.append(_title(record))
+        if value != record.value and not record.key.startswith(ADDRESS_RECORDING_PREFIXES):
+            changed_objects.append(_display_name(record))
         record.value = move_paths(value)
         doubts += _encoded_entries_with_addresses(record, moves)
         if doubts and not record.key.startswith(EVENTS):
-            left.append(f"{_title(record)}: {', '.join(dict.fromkeys(doubts))}")
-    key_counts = Counter(record.key for record in keys)
+            doubtful_objects.append(f"{_display_name(record)}: {', '.join(dict.fromkeys(doubts))}")
+    key_counts = Counter(record.key for record in records)
     if duplicates := [key for key, count in key_counts.items() if count > 1]:
         raise ClusterError(f"--from: two objects would be named {duplicates[0].decode()}")
     moved_networks = [f"{source} to {target}" for source, target in moves.networks.items()]
-    return Changes(networks=moved_networks, changed=changed, left=left)
+    return Changes(networks=moved_networks, changed=changed_objects, left=doubtful_objects)
 
 
-def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> list[str]:
+def renew_pod_uids(records: Sequence[KeyValue], new_uid: Callable[[], str]) -> list[str]:
     """Replace the UIDs of all pods in place, also where other objects mention them.
 
     Return the objects whose names had such a UID, and so have changed. Raises ClusterError.
     """
-    uids = {pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(keys, PODS)}
-    renew = partial(_UID.sub, lambda match: uids.get(match[0], match[0]))
+    new_uid_by_old = {
+        pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(records, PODS)
+    }
+    renew = partial(_UID.sub, lambda match: new_uid_by_old.get(match[0], match[0]))
     renamed = []
-    for record in keys:
-        if _rename(record, renew(record.key)):
-            renamed.append(_title(record))
+    for record in records:
+        if _change_key(record, renew(record.key)):
+            renamed.append(_display_name(record))
         if not record.value.startswith(ENCRYPTED):
             record.value = renew(record.value)
     return renamed
 
 
-def _rename(record: KeyValue, key: bytes) -> bool:
+def _change_key(record: KeyValue, key: bytes) -> bool:
     """Set a record's key; return whether that is a change. Raises ClusterError."""
     if key == record.key:
         return False
     if record.value.startswith(ENCRYPTED):
-        raise ClusterError(f"--from: {_title(record)} needs another name, but is encrypted")
+        raise ClusterError(f"--from: {_display_name(record)} needs another name, but is encrypted")
     record.key = key
     return True
 
@@ -175,12 +176,12 @@ def _encoded_entries_with_addresses(record: KeyValue, moves: Moves) -> Iterator[
                 yield f"{field}.{name}"
 
 
-def _title(record: KeyValue) -> str:
+def _display_name(record: KeyValue) -> str:
     """Return a record's name for messages, such as `pods/default/web`."""
     return record.key.removeprefix(b"/registry/").decode()
 
 
-def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
+def power_off(records: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
     """Mark this machine's pods as not ready, and release their Leases, in place.
 
     Clients would otherwise see an old Ready condition, and operators would wait for their own
@@ -189,17 +190,17 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
     Return the pods that the caller should wait for: those that were Ready. Pods that mount a pod
     certificate are left out, because its signer may run outside the cluster.
     """
-    nodes = set() if spec.runtime == "fake" else set(map(spec.node_name, spec.node_numbers))
+    local_nodes = set() if spec.runtime == "fake" else set(map(spec.node_name, spec.node_numbers))
     awaited_pods = []
     pod_names = set()
-    for record, pod in objects(keys, PODS):
-        if pod["spec"].get("nodeName") in nodes:
+    for record, pod in objects(records, PODS):
+        if pod["spec"].get("nodeName") in local_nodes:
             pod_names.add(pod["metadata"]["name"])
             was_ready = _mark_not_ready(pod)
             if was_ready and not _needs_signer(pod):
                 awaited_pods.append(name_of(pod))
             record.value = orjson.dumps(pod)
-    _release_leases(keys, pod_names)
+    _release_leases(records, pod_names)
     return awaited_pods
 
 
@@ -214,9 +215,9 @@ def _mark_not_ready(pod: Json) -> bool:
     return was_ready
 
 
-def _release_leases(keys: Sequence[KeyValue], pod_names: set[str]) -> None:
+def _release_leases(records: Sequence[KeyValue], pod_names: set[str]) -> None:
     """Release the Leases that these pods hold under an identity that a restart changes."""
-    for record, lease in objects(keys, LEASES):
+    for record, lease in objects(records, LEASES):
         # controller-runtime's identity is POD_UUID; one that is only the pod's name stays valid
         pod_name, separator, _ = lease.get("spec", {}).get("holderIdentity", "").partition("_")
         if separator and pod_name in pod_names:

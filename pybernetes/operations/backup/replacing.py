@@ -57,9 +57,9 @@ def stop_control_plane(spec: ClusterSpec) -> None:
 
     Pods keep running. The next `pybernetes up` replaces the cluster's remaining processes.
     """
-    if (supervisor := run_dir.locked_by(spec.run)) is not None:
-        launch.hand_over(spec, supervisor)  # saves its settings for the next supervisor
-        run_dir.end([supervisor], grace_s=0)  # on SIGTERM it would stop the pods
+    if (supervisor_pid := run_dir.locked_by(spec.run)) is not None:
+        launch.hand_over(spec, supervisor_pid)  # saves its settings for the next supervisor
+        run_dir.end([supervisor_pid], grace_s=0)  # on SIGTERM it would stop the pods
     local.kill_control_plane(spec, plan.MACHINE)  # also kills the machine agent
 
 
@@ -86,13 +86,14 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
     revision = first_revision(backup.manifest.revision, SystemClock().now().timestamp())
     keys = ((record.key, record.value, record.lease) for record in ordered)
     state = backups.state_of(keys, backup.leases, revision)
-    token = secrets.token_hex(8)  # a new cluster ID, so that former members cannot take part
+    # The token makes a new cluster ID, so that former members cannot take part.
+    cluster_token = secrets.token_hex(8)
     for member in members:
         restore_options = backups.Restore(
             name=member.name, members=member.peers, data_dir=member.directory, is_tls=True
         )
         try:
-            asyncio.run(backups.write_member(state, restore_options, token))
+            asyncio.run(backups.write_member(state, restore_options, cluster_token))
         except DiskFailed as error:
             raise ClusterError(f"{error}; make room and run the command again") from None
 

@@ -1,11 +1,7 @@
 """`pybernetes restore`: checks an archive and the machine, then replaces the data directory.
 
-Three specs appear throughout: `original` is the one in the backup, `old` belongs to the stopped
-cluster in the data directory, if there is one, and `spec` is the result.
-
-`Shared` holds the control plane's private keys, configuration files and environment variables.
-`Backup.keys` are different: they are the etcd keys and values, that is, the objects. `Machines`
-lists the hosts of a multi-machine cluster.
+`backed_up` is the spec in the archive, and `existing` that of the stopped cluster in the data
+directory, if there is one. `Backup.keys` are etcd keys with their values, that is, the objects.
 
 A *drill* (`--copy`) restores into an independent cluster, and leaves the original alone. Each
 restore starts a new *epoch*, a timestamp by which the other machines can tell that their control
@@ -54,7 +50,7 @@ from .destinations import PARTIAL
 from .progress import Progress
 
 ETCD_PKI = f"pki/{EXTERNAL_ETCD}/"
-REPLACED = (
+REPLACED_ENTRIES = (
     "pki",
     COPIES,
     "kubeconfig",
@@ -69,7 +65,7 @@ REPLACED = (
 
 They include the backup ID: with a new one, retention does not delete the earlier archives.
 """
-NODE_VARIABLES = tuple(
+NODE_VARIABLE_PREFIXES = tuple(
     environment_prefix(f"pybernetes-{service}") for service in control_plane.NODE_SERVICES
 )
 """The prefixes of the environment variables that configure the services of one machine's nodes."""
@@ -93,22 +89,22 @@ class Request:
 
 def restore(directory: Path, request: Request) -> ClusterSpec:
     """Restore an archive; return the cluster, not yet started. Raises ClusterError, OSError."""
-    old = load(directory)
-    if old is not None:
-        _refuse_running(old)
-    backup = read(request.location, old)
-    original, shared, machines = control_plane.decode(backup.control_plane, directory)
-    spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
+    existing = load(directory)
+    if existing is not None:
+        _refuse_running(existing)
+    backup = read(request.location, existing)
+    backed_up, shared_config, machines = control_plane.decode(backup.control_plane, directory)
+    spec = takeover.restored_spec(replace(backed_up, name=request.name), existing, request.given)
     if request.is_drill:
         cluster_id = local.new_cluster_id() if spec.cluster_id else spec.cluster_id
         spec = replace(spec, backup_to="", cluster_id=cluster_id)
     if spec.machine:  # only a multi-machine cluster names its machines
-        spec = _as_machine(spec, original, old, machines, request)
-    earlier_specs = (original, old or original)  # the new epoch must be higher than theirs
+        spec = _with_machine_identity(spec, backed_up, existing, machines, request)
+    earlier_specs = (backed_up, existing or backed_up)  # the new epoch must be higher than theirs
     spec = takeover.new_epoch(spec, earlier_specs, now_s=SystemClock().now().timestamp())
     spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
-    shared = _files_to_install(shared, spec, original, request)
-    other_servers = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
+    shared_config = _files_to_install(shared_config, spec, backed_up, request)
+    other_servers = peers.servers(spec, machines, roster.saved_copy(existing) if existing else {})
     if not (request.is_drill or request.replaces):
         _refuse_responding(other_servers)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
@@ -116,17 +112,17 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
         backup, keys=takeover.restored_keys(backup.keys, spec, is_drill=request.is_drill)
     )
     with replacing.exclusive(directory):
-        if old is not None:
-            _refuse_running(old)  # it may have been started since the first check
+        if existing is not None:
+            _refuse_running(existing)  # it may have been started since the first check
         systemd.stop(directory)  # the unit stays stopped until `up` gives it the restored settings
-        spec = _write(spec, old, shared, backup, request)
+        spec = _replace_cluster(spec, existing, shared_config, backup, request)
     if request.is_drill:
         print("This cluster is a drill: it has new CAs and keys, and knows no other machine.")
     elif other_servers:
         print(replacing.rejoin_advice(spec, peers.describe(other_servers)))
-    if original.etcd_servers and not spec.etcd_servers:
+    if backed_up.etcd_servers and not spec.etcd_servers:
         print("The cluster now uses the built-in store, not etcd.")
-    if original.backup_to and not spec.backup_to:
+    if backed_up.backup_to and not spec.backup_to:
         note = "The backup schedule is not restored; set it with `pybernetes up --backup-to`."
         print(hints.for_cluster(note, directory))
     return spec
@@ -154,27 +150,29 @@ def open_archive(location: str) -> AbstractContextManager[IO[bytes]]:
     return destinations.destination(directory).open(name)
 
 
-def _as_machine(
+def _with_machine_identity(
     spec: ClusterSpec,
-    original: ClusterSpec,
-    old: ClusterSpec | None,
+    backed_up: ClusterSpec,
+    existing: ClusterSpec | None,
     machines: Machines,
     request: Request,
 ) -> ClusterSpec:
     """Choose the address, name and subnet of a multi-machine cluster's restored machine."""
-    old_machine = old if old is not None and old.machine else None
-    if old_machine is None:  # this data directory was not part of a multi-machine cluster
+    existing_machine = existing if existing is not None and existing.machine else None
+    if existing_machine is None:  # this data directory was not part of a multi-machine cluster
         spec = replace(spec, ports={})
         if "api_address" not in request.given and not _has_local_address(spec):
             spec = replace(spec, api_address=networks.default_address())
-    name = request.given.get("machine", old_machine.machine if old_machine else "")
-    subnet = old_machine.first_subnet if old_machine else 0
+    name = request.given.get("machine", existing_machine.machine if existing_machine else "")
+    subnet = existing_machine.first_subnet if existing_machine else 0
     # If the backup lists no machines, the only known one is the machine that wrote it.
-    machines = machines or {"": takeover.only_machine(original)}
+    machines = machines or {"": takeover.only_machine(backed_up)}
     spec = takeover.as_machine(spec, machines, name, local.default_name(), subnet)
-    is_same = (spec.machine, spec.api_address) == (original.machine, original.api_address)
-    if is_same and not old_machine:
-        return replace(spec, provider_id=original.provider_id)
+    is_backed_up_machine = (
+        spec.machine == backed_up.machine and spec.api_address == backed_up.api_address
+    )
+    if is_backed_up_machine and not existing_machine:
+        return replace(spec, provider_id=backed_up.provider_id)
     return spec
 
 
@@ -224,78 +222,93 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _files_to_install(
-    shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request
+    shared_config: Shared, spec: ClusterSpec, backed_up: ClusterSpec, request: Request
 ) -> Shared:
     """Return the files and variables to install: those that fit this machine and its store."""
-    shared = for_machine(shared, spec, original, dropped="pki/" if request.is_drill else ETCD_PKI)
-    content = external_etcd.check(spec, saved=spec, files=request.etcd_files)  # reads the files
+    dropped_prefix = "pki/" if request.is_drill else ETCD_PKI
+    shared_config = for_machine(shared_config, spec, backed_up, dropped_prefix)
+    etcd_file_contents = external_etcd.check(spec, saved=spec, files=request.etcd_files)
     if spec.etcd_servers.startswith("https:"):
         for name in external_etcd.FLAGS:
-            shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
-    return shared
+            shared_config.files[ETCD_PKI + name] = (
+                etcd_file_contents.get(name) or (spec.etcd_pki / name).read_bytes()
+            )
+    return shared_config
 
 
 def for_machine(
-    shared: Shared, spec: ClusterSpec, original: ClusterSpec, dropped: str = ETCD_PKI
+    shared_config: Shared, spec: ClusterSpec, backed_up: ClusterSpec, dropped_prefix: str = ETCD_PKI
 ) -> Shared:
-    """Return `shared` without the files whose names start with `dropped`.
+    """Return `shared_config` without the files whose names start with `dropped_prefix`.
 
     If another machine wrote the backup, the variables that configure its nodes are left out too.
     """
-    files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
-    variables = shared.environment
-    if original.machine not in ("", spec.machine):
+    files = {
+        name: data
+        for name, data in shared_config.files.items()
+        if not name.startswith(dropped_prefix)
+    }
+    variables = shared_config.environment
+    if backed_up.machine not in ("", spec.machine):
         variables = {
-            name: value for name, value in variables.items() if not name.startswith(NODE_VARIABLES)
+            name: value
+            for name, value in variables.items()
+            if not name.startswith(NODE_VARIABLE_PREFIXES)
         }
     # The spec already has the values of the other settings.
-    paths = {"scheduler_config": shared.settings.get("scheduler_config", "")}
+    paths = {"scheduler_config": shared_config.settings.get("scheduler_config", "")}
     return Shared(paths, variables, files)
 
 
-def _write(
-    spec: ClusterSpec, old: ClusterSpec | None, shared: Shared, backup: Backup, request: Request
+def _replace_cluster(
+    spec: ClusterSpec,
+    existing: ClusterSpec | None,
+    shared_config: Shared,
+    backup: Backup,
+    request: Request,
 ) -> ClusterSpec:
     """Put the backup in place. Until that is complete, a marker file keeps the cluster down."""
     # If an earlier restore was interrupted, reuse the ID in its marker file. An external etcd must
     # be empty, unless its keys were written under the same ID.
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
-        asyncio.run(_load_etcd(spec, shared, backup, earlier))
+        asyncio.run(_load_etcd(spec, shared_config, backup, earlier))
     marker = Progress(earlier.id, request.location, is_replacing=True, is_drill=request.is_drill)
     progress.write(spec.data_dir, marker)
     sync_directory(spec.data_dir)
-    if old is not None:
-        _set_aside(old)
+    if existing is not None:
+        _set_aside(existing)
     save(spec)  # first: a directory with other files but no cluster.json is refused
-    return install(spec, shared, backup)
+    return install(spec, shared_config, backup)
 
 
-def install(spec: ClusterSpec, shared: Shared, backup: Backup) -> ClusterSpec:
-    """Write the files of `shared`, the spec and the store, and allow the cluster to start."""
+def install(spec: ClusterSpec, shared_config: Shared, backup: Backup) -> ClusterSpec:
+    """Write the shared files, the spec and the store, and allow the cluster to start."""
     spec.pki.mkdir(exist_ok=True, mode=0o700)  # otherwise `up` would treat the cluster as new
-    spec = control_plane_files.install(spec, shared)
-    has_file = control_plane.SIMULATED_CONFIG in shared.files
-    file = spec.data_dir / control_plane.SIMULATED_CONFIG
-    spec = replace(spec, simulated_config=str(file) if has_file else "")
+    spec = control_plane_files.install(spec, shared_config)
+    has_simulated_config = control_plane.SIMULATED_CONFIG in shared_config.files
+    simulated_config = spec.data_dir / control_plane.SIMULATED_CONFIG
+    spec = replace(spec, simulated_config=str(simulated_config) if has_simulated_config else "")
     save(spec)
     replacing.write_store(spec, backup)
     replacing.finish(spec)
     return spec
 
 
-def _set_aside(old: ClusterSpec) -> None:
-    _refuse_running(old)  # recheck: from here on, `up` refuses to start the cluster
-    replaced_dir = replacing.new_directory(old.data_dir)
-    shutil.copy(old.data_dir / "cluster.json", replaced_dir)
-    replacing.set_aside(old.data_dir, replaced_dir, REPLACED)
+def _set_aside(existing: ClusterSpec) -> None:
+    _refuse_running(existing)  # recheck: from here on, `up` refuses to start the cluster
+    replaced_dir = replacing.new_directory(existing.data_dir)
+    shutil.copy(existing.data_dir / "cluster.json", replaced_dir)
+    replacing.set_aside(existing.data_dir, replaced_dir, REPLACED_ENTRIES)
     print(f"What the backup replaces is kept in {replaced_dir}")
 
 
-async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, marker: Progress) -> None:
+async def _load_etcd(
+    spec: ClusterSpec, shared_config: Shared, backup: Backup, marker: Progress
+) -> None:
     """Load the external etcd. A failure leaves the data directory's cluster as it was."""
     with temporary_directory(prefix="etcd.", suffix=PARTIAL, parent=spec.data_dir) as scratch:
-        staged = control_plane_files.install(replace(spec, data_dir=scratch), shared)
+        staged = control_plane_files.install(replace(spec, data_dir=scratch), shared_config)
         async with etcd.connect(stores.servers(staged)) as store:
             await store.require_empty(marker.id)
             progress.write(spec.data_dir, marker)

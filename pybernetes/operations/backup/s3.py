@@ -31,9 +31,9 @@ CONFIG = Config(
 )
 TRANSFER = TransferConfig(use_threads=False, preferred_transfer_client="classic")
 CHUNK_BYTES = 1 << 20
-EMPTY = ("NoSuchKey", "InvalidRange")
+NO_CONTENT_CODES = ("NoSuchKey", "InvalidRange")
 """The error codes for a missing object and for an empty one."""
-UNREADABLE = ("AccessDenied", "InvalidObjectState")
+UNREADABLE_CODES = ("AccessDenied", "InvalidObjectState")
 """The error codes for write-only credentials, and for an object in cold storage."""
 
 
@@ -85,9 +85,9 @@ class Bucket:
                 response = self._client.get_object(Bucket=self._bucket, Key=key, Range=byte_range)
             except exceptions.ClientError as error:
                 code = error.response["Error"].get("Code")
-                if code not in (*EMPTY, *UNREADABLE):
+                if code not in (*NO_CONTENT_CODES, *UNREADABLE_CODES):
                     raise
-                return b"" if code in EMPTY else None
+                return b"" if code in NO_CONTENT_CODES else None
             with closing(response["Body"]) as body:
                 return bytes(body.read(size_bytes))
 

@@ -48,7 +48,7 @@ from .destinations import SUFFIX, Destination
 from .relocation import ENCRYPTED
 
 PAGE_BYTES = 4 << 20
-ENCRYPTION = "PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"
+ENCRYPTION_VARIABLE = "PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"
 """The environment variable that holds the path of the API server's EncryptionConfiguration."""
 
 
@@ -78,9 +78,12 @@ def archive_name(prefix: str) -> str:
 
 def save(spec: ClusterSpec, target: Destination, name: str, state: State | None = None) -> Saved:
     """Write an archive of `state`, or else of the running store. Raises ClusterError or OSError."""
-    with target.create(name) as file, closing(_Content(spec, file, archive.FORMAT)) as content:
-        asyncio.run(_copy_keys(spec, content, state))
-        return content.finish(target.url(name))
+    with (
+        target.create(name) as file,
+        closing(_ArchiveBuilder(spec, file, archive.FORMAT)) as builder,
+    ):
+        asyncio.run(_copy_keys(spec, builder, state))
+        return builder.finish(target.url(name))
 
 
 def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bool) -> Saved:
@@ -101,42 +104,40 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
     runtime = choice.runtime if choice else spec.runtime
     if runtime == "process":
         spec = replace(spec, runtime=runtime)
-    state = read_offline(spec).state if is_down and spec.stores else None
+    offline_state = read_offline(spec).state if is_down and spec.stores else None
 
-    async def copy(content: _Content) -> tuple[int, float]:
-        """Save the objects and volumes; return how many containers paused, and for how long."""
+    async def copy_objects_and_volumes(builder: _ArchiveBuilder) -> tuple[int, float]:
+        """Return how many containers paused, and for how long."""
         activity.doing("pausing the pods that have a PVC")
         async with nullcontext(0) if is_down else freeze_volumes(spec) as paused:
             started_s = time.monotonic()  # excludes any wait for another save's freeze
-            await _copy_keys(spec, content, state)
-            _require_directories(spec, content.kept_records)
+            await _copy_keys(spec, builder, offline_state)
+            _require_directories(spec, builder.volume_records)
             with closing(parts.pack("volumes", spec.data_dir)) as frames:
                 # Read in a thread, so that the event loop keeps the Freeze calls alive.
                 while part_and_frame := await in_thread(next, frames, None):
-                    content.add_frame("volumes", *part_and_frame)
+                    builder.add_frame("volumes", *part_and_frame)
         return paused, time.monotonic() - started_s
 
     with (
         target.create(name) as file,
-        closing(_Content(spec, file, archive.FORMAT_WITH_PARTS)) as content,
+        closing(_ArchiveBuilder(spec, file, archive.FORMAT_WITH_PARTS)) as builder,
     ):
-        paused, paused_s = asyncio.run(copy(content))
+        paused, paused_s = asyncio.run(copy_objects_and_volumes(builder))
         if is_down and run_dir.locked_by(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
-        unsaved = outside.volumes(content.kept_records, spec)
+        unsaved = outside.volumes(builder.volume_records, spec)
         if runtime == "process":
-            content.add_images(parts.pack("images", spec.data_dir))
+            builder.add_images(parts.pack("images", spec.data_dir))
         elif runtime in ("docker", "cri"):
-            content.add_images(engine_images.pack(spec, runtime, content.images))
-        saved = content.finish(target.url(name))
+            builder.add_images(engine_images.pack(spec, runtime, builder.images))
+        saved = builder.finish(target.url(name))
     return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
 
 
-def _require_directories(spec: ClusterSpec, keys: Iterable[KeyValue]) -> None:
-    """Raise ClusterError if a PV has lost its directory; it would be restored as an empty
-    volume.
-    """
-    live_keys = {record.key for record in keys if b'"deletionTimestamp"' not in record.value}
+def _require_directories(spec: ClusterSpec, records: Iterable[KeyValue]) -> None:
+    """Raise ClusterError if a PV has lost its directory, since it would be restored empty."""
+    live_keys = {record.key for record in records if b'"deletionTimestamp"' not in record.value}
     # A node keeps a marker, named after the PV, for each PV whose directory has been used.
     for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
         node_directory = marker.parents[1]
@@ -162,12 +163,12 @@ def check_replaceable(target: Destination, name: str) -> str:
 
     Return "" if there is no such file. Raises ClusterError if the file is not a backup.
     """
-    head = target.head(name, archive.HEAD_BYTES)
-    if head is None:
+    first_bytes = target.head(name, archive.HEAD_BYTES)
+    if first_bytes is None:
         return "An earlier file of that name could not be read; if there was one, it was replaced."
-    if not head:
+    if not first_bytes:  # there is no such file, or it is empty
         return ""
-    if (backup_time := archive.time_of(head)) is None:
+    if (backup_time := archive.time_of(first_bytes)) is None:
         raise ClusterError(
             f"{target.url(name)} exists and is not a backup archive; delete it,"
             " or choose another name"
@@ -195,7 +196,7 @@ def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
     return max(replicas, key=lambda replica: (replica.term, replica.index))
 
 
-class _Content:
+class _ArchiveBuilder:
     """An archive that is being written. Call `begin`, then the `add` methods, then `finish`."""
 
     def __init__(self, spec: ClusterSpec, file: IO[bytes], format: int) -> None:
@@ -205,9 +206,9 @@ class _Content:
         self._control_plane = control_plane.collect(spec)
         self._cleanup = ExitStack()
         self._key_count = 0
-        self.leases: set[int] = set()
+        self.lease_ids: set[int] = set()
         """The IDs of the etcd leases that the added keys are attached to."""
-        self.kept_records: list[KeyValue] = []
+        self.volume_records: list[KeyValue] = []
         """For `save_whole`: the records of pods, Services and PVs, to check their volumes."""
         self.images: set[str] = set()
         """For `save_whole`: the images that the added objects refer to."""
@@ -225,22 +226,24 @@ class _Content:
         self.writer = archive.Writer(self._file, self._manifest, settings)
         self._cleanup.callback(self.writer.close)
 
-    def add(self, keys: Sequence[KeyValue]) -> None:
+    def add_page(self, records: Sequence[KeyValue]) -> None:
         """Add a page of keys."""
-        has_config = self._control_plane.environment.get(ENCRYPTION) in self._control_plane.files
-        if not has_config and any(record.value.startswith(ENCRYPTED) for record in keys):
+        has_config = (
+            self._control_plane.environment.get(ENCRYPTION_VARIABLE) in self._control_plane.files
+        )
+        if not has_config and any(record.value.startswith(ENCRYPTED) for record in records):
             raise ClusterError(
                 "the store has encrypted objects, which a backup could not restore without the"
-                f" encryption configuration: {ENCRYPTION} must name that file"
+                f" encryption configuration: {ENCRYPTION_VARIABLE} must name that file"
             )
-        self.leases.update(record.lease for record in keys if record.lease)
-        self._key_count += len(keys)
-        self.writer.add_page(keys)
+        self.lease_ids.update(record.lease for record in records if record.lease)
+        self._key_count += len(records)
+        self.writer.add_page(records)
         if self._format == archive.FORMAT_WITH_PARTS:
-            self.kept_records += (
-                record for record in keys if record.key.startswith(outside.PREFIXES)
+            self.volume_records += (
+                record for record in records if record.key.startswith(outside.PREFIXES)
             )
-            self.images.update(*(engine_images.named_in(record.value) for record in keys))
+            self.images.update(*(engine_images.named_in(record.value) for record in records))
 
     def add_frame(self, subject: str, part: str, frame: bytes) -> None:
         """Add the next frame of a part.
@@ -264,41 +267,46 @@ class _Content:
         self.writer.finish()
         activity.doing("verifying the archive")
         archive.verify(self._file, url)
-        return Saved(self._manifest, self._key_count, self._file.seek(0, os.SEEK_END))
+        size_bytes = self._file.seek(0, os.SEEK_END)
+        return Saved(self._manifest, keys=self._key_count, size_bytes=size_bytes)
 
     def close(self) -> None:
         self._cleanup.close()
 
 
-async def _copy_keys(spec: ClusterSpec, content: _Content, state: State | None) -> None:
+async def _copy_keys(
+    spec: ClusterSpec, builder: _ArchiveBuilder, offline_state: State | None
+) -> None:
     activity.doing("saving the objects")
-    if state is not None:
-        return _copy_state(state, content)
+    if offline_state is not None:
+        return _copy_state(offline_state, builder)
     async with etcd.connect(stores.servers(spec)) as store:
-        content.begin(store.revision)
+        builder.begin(store.revision)
         # From an external etcd, copy only Kubernetes' own keys.
         async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.ALL_KEYS):
-            content.add(page)
-        content.writer.add_leases(await store.time_to_live(sorted(content.leases)))
+            builder.add_page(page)
+        builder.writer.add_leases(await store.time_to_live(sorted(builder.lease_ids)))
 
 
-def _copy_state(state: State, content: _Content) -> None:
-    keys = (
+def _copy_state(offline_state: State, builder: _ArchiveBuilder) -> None:
+    records = (
         KeyValue(
             key=record.key, value=record.value, mod_revision=record.mod_revision, lease=record.lease
         )
-        for record in state.mvcc.live_records(*etcd.ALL_KEYS)
+        for record in offline_state.mvcc.live_records(*etcd.ALL_KEYS)
     )
-    content.begin(state.mvcc.revision)
-    for page in _pages(keys):
-        content.add(page)
-    content.writer.add_leases({id: state.leases.get(id).ttl_s for id in sorted(content.leases)})
+    builder.begin(offline_state.mvcc.revision)
+    for page in _split_into_pages(records):
+        builder.add_page(page)
+    builder.writer.add_leases(
+        {id: offline_state.leases.get(id).ttl_s for id in sorted(builder.lease_ids)}
+    )
 
 
-def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
+def _split_into_pages(records: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
     page: list[KeyValue] = []
     size = 0
-    for record in keys:
+    for record in records:
         page.append(record)
         size += record.ByteSize()
         if size >= PAGE_BYTES:

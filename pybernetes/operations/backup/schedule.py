@@ -18,7 +18,7 @@ DURATION_MAX_S = 3_600
 START_S = 60.0
 """How long a backup waits for a starting cluster. After that it is attempted, and may fail."""
 NICE = 10
-FAILED = 3
+EXIT_FAILURE_RECORDED = 3
 """The exit code of a worker that has recorded its failure."""
 
 
@@ -29,10 +29,10 @@ class Schedule:
     """
 
     def __init__(self) -> None:
-        self._worker_pid = 0
+        self._worker_pid: int | None = None
         self._started_s = 0.0
         self._retry_at_s = 0.0
-        self._waits_until_s = time.monotonic() + START_S
+        self._start_deadline_s = time.monotonic() + START_S
         self._spec: ClusterSpec | None = None
         self._history = history.History()
 
@@ -43,13 +43,13 @@ class Schedule:
 
         `close_inherited` runs first in the worker. `is_ready` is whether the cluster is ready.
         """
-        if self._worker_pid and not self._reap(spec):
+        if self._worker_pid and not self._reap(self._worker_pid, spec):
             return
         if spec is not self._spec:  # the first call, or the settings have been reloaded
             self._spec = spec
             self._history = history.read(spec)
             self._retry_at_s = 0.0
-        is_starting = not is_ready and time.monotonic() < self._waits_until_s
+        is_starting = not is_ready and time.monotonic() < self._start_deadline_s
         if not spec.backup_to or is_starting or time.monotonic() < self._retry_at_s:
             return
         now_s = SystemClock().now().timestamp()
@@ -59,7 +59,7 @@ class Schedule:
         # Set in advance, in case this attempt fails.
         self._retry_at_s = self._started_s + min(RETRY_MAX_S, spec.backup_interval_s)
         try:
-            self._worker_pid = forks.fork(lambda: _work(spec, close_inherited))
+            self._worker_pid = forks.fork(lambda: _back_up_in_worker(spec, close_inherited))
         except OSError as error:
             history.record_failure(spec, f"cannot fork: {error.strerror}")
 
@@ -67,30 +67,30 @@ class Schedule:
         """Kill the worker, if there is one; the next backup deletes its partial file."""
         if self._worker_pid:
             os.kill(self._worker_pid, signal.SIGKILL)
-            self._worker_pid = 0
+            self._worker_pid = None
 
-    def _reap(self, spec: ClusterSpec) -> bool:
+    def _reap(self, worker_pid: int, spec: ClusterSpec) -> bool:
         """Reap the worker, after killing it if it is overdue; return whether it has exited."""
         is_late = time.monotonic() > self._started_s + DURATION_MAX_S
         if is_late:
-            os.kill(self._worker_pid, signal.SIGKILL)
-        pid, status = os.waitpid(self._worker_pid, os.WNOHANG)
+            os.kill(worker_pid, signal.SIGKILL)
+        pid, status = os.waitpid(worker_pid, os.WNOHANG)
         if pid == 0:
             return False
         code = os.waitstatus_to_exitcode(status)
-        if code not in (0, FAILED):
+        if code not in (0, EXIT_FAILURE_RECORDED):
             reason = f"{forks.describe_exit(code)}; see logs/supervisor.log"
             history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else reason)
-        self._worker_pid = 0
+        self._worker_pid = None
         self._history = history.read(spec)
         return True
 
 
-def _work(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int:
+def _back_up_in_worker(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int:
     close_inherited()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_DFL)
     os.nice(NICE)
     from .retention import back_up_on_schedule
 
-    return 0 if back_up_on_schedule(spec) else FAILED
+    return 0 if back_up_on_schedule(spec) else EXIT_FAILURE_RECORDED

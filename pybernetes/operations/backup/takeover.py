@@ -56,25 +56,30 @@ OTHER_MACHINE_KEYS = (
 
 
 def restored_spec(
-    original: ClusterSpec, old: ClusterSpec | None, overrides: Mapping[str, Any]
+    original: ClusterSpec, existing: ClusterSpec | None, overrides: Mapping[str, Any]
 ) -> ClusterSpec:
     """Return the spec of the restored cluster. Raises ClusterError.
 
-    It starts from `original`, the spec in the backup. `old` is that of the stopped cluster in the
-    data directory, if any, which supplies the MACHINE_FIELDS. `overrides` are the user's flags.
+    It starts from `original`, the spec in the backup. `existing` is that of the stopped cluster in
+    the data directory, if any, which supplies the MACHINE_FIELDS. `overrides` are the user's flags.
     """
     if overrides.get("etcd_servers"):
         stores = 0
-    elif old is not None and old.stores:
-        stores = old.stores
+    elif existing is not None and existing.stores:
+        stores = existing.stores
     else:
         stores = original.stores or 1
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
-    if old is not None:
-        spec = replace(spec, **{name: getattr(old, name) for name in MACHINE_FIELDS})
+    if existing is not None:
+        spec = replace(spec, **{name: getattr(existing, name) for name in MACHINE_FIELDS})
         # The cluster became multi-machine after the backup was made, and it stays so.
-        if old.machine and not original.machine:
-            spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
+        if existing.machine and not original.machine:
+            spec = replace(
+                spec,
+                machine=existing.machine,
+                images=existing.images,
+                cluster_id=existing.cluster_id,
+            )
             spec = replace(spec, node_cpu="", node_memory="")
     if "machine" in overrides and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
@@ -102,15 +107,17 @@ def as_machine(
     If `name` is empty, the machine takes the name of the former machine at the same address. If
     there was none, it is called `host_name`.
     """
-    former = list(core.present(machines).values())
-    at_address = (machine.name for machine in former if machine.report.address == spec.api_address)
-    name = name or next(at_address, host_name)
-    for machine in former:
+    former_machines = list(core.present(machines).values())
+    names_at_address = (
+        machine.name for machine in former_machines if machine.report.address == spec.api_address
+    )
+    name = name or next(names_at_address, host_name)
+    for machine in former_machines:
         if name == machine.name:
             return replace(spec, machine=name, first_subnet=machine.subnet, nodes=machine.nodes)
         if name in machine.node_names:
             raise ClusterError(f"--machine-name: {name} is a Node of the machine {machine.name}")
-    subnet = core.free_subnet(preferred_subnet, former)
+    subnet = core.free_subnet(preferred_subnet, former_machines)
     return replace(spec, machine=name, first_subnet=subnet, nodes=1)
 
 
@@ -120,27 +127,29 @@ def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> 
     The epoch is higher than any that the earlier `specs` have had or have been fenced by. It is a
     timestamp in milliseconds: a counter would give two restores of one archive the same epoch.
     """
-    highest = max(max(earlier.epoch, earlier.fenced_epoch) for earlier in specs)
+    highest_epoch = max(max(earlier.epoch, earlier.fenced_epoch) for earlier in specs)
     return replace(
         spec,
-        epoch=max(highest + 1, int(now_s * 1000)),
+        epoch=max(highest_epoch + 1, int(now_s * 1000)),
         fenced_by="",
         fenced_epoch=0,
         store_peers="",
     )
 
 
-def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_drill: bool) -> list[KeyValue]:
+def restored_keys(
+    records: Iterable[KeyValue], spec: ClusterSpec, *, is_drill: bool
+) -> list[KeyValue]:
     """Return the keys that a restored cluster starts with. A drill omits the other machines."""
-    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS if is_drill else OLD_SERVER_KEYS
+    dropped_prefixes = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS if is_drill else OLD_SERVER_KEYS
     local_node_keys = {
         NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)
     }
     forgets_nodes = is_drill and not spec.has_simulated
 
     def is_dropped(key: bytes) -> bool:
-        if (key + b"\0").startswith(dropped):
+        if (key + b"\0").startswith(dropped_prefixes):
             return True
         return forgets_nodes and key.startswith(NODES) and key not in local_node_keys
 
-    return [record for record in keys if not is_dropped(record.key)]
+    return [record for record in records if not is_dropped(record.key)]

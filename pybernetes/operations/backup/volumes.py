@@ -46,14 +46,14 @@ from pybernetes.linux.files import stop_inheritance, sync_file_system
 
 from . import parts
 
-SIZE: Final = "volume-bytes"
+SIZE_PART: Final = "volume-bytes"
 MARK_XATTR: Final = volume_owners.ATTRIBUTE.encode()
 """The attribute of a PV's directory that says whether its files have their real owners."""
 IS_HOST_ROOT: Final = privileges.is_host_root()
 """Whether the user is the host's root. It is read before this program enters a user namespace."""
 FREE_BYTES_MIN: Final = 64 << 20
 """The disk space that unpacking must leave free for the store."""
-NAMED_MAX: Final = 3
+REFUSED_FILES_SHOWN_MAX: Final = 3
 """How many of the files that could not be restored are named in the warning."""
 
 
@@ -64,50 +64,57 @@ def pack(data_dir: Path) -> None:
     """
     size_bytes = 0
 
-    def mark_and_count(items: Iterable[TreeItem], marks: dict[str, bytes]) -> Iterator[TreeItem]:
+    def mark_and_count(
+        items: Iterable[TreeItem], marks_of_recorded: dict[str, bytes]
+    ) -> Iterator[TreeItem]:
         nonlocal size_bytes
         for item in items:
             if isinstance(item, FileChunk):
                 size_bytes += len(item.content)
             elif item.depth == 0:
-                _mark_for_archive(item, marks)
+                _mark_for_archive(item, marks_of_recorded)
             yield item
 
-    roots = {root: os.listdir(root) for root in sorted(data_dir.glob("nodes/node-*/local-volumes"))}
+    entries_by_root = {
+        root: os.listdir(root) for root in sorted(data_dir.glob("nodes/node-*/local-volumes"))
+    }
     now_ns = time.time_ns()
-    for root, listed in roots.items():
-        names = [name for name in listed if not name.startswith(".")]
+    for root, entries in entries_by_root.items():
+        pv_names = [name for name in entries if not name.startswith(".")]
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
-        recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
-        marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
-        items = recorded_stream.apply_records(tree_reader.read_trees(root, names, now_ns), marks)
-        parts.emit_values(part, mark_and_count(items, marks))
-    parts.emit_values(SIZE, [size_bytes])
+        recorded_pv_names = [
+            name for name in pv_names if recorded_volumes.marker(root / name).exists()
+        ]
+        marks_of_recorded = {
+            name: recorded_volumes.owners_mark(root / name) for name in recorded_pv_names
+        }
+        items = recorded_stream.apply_records(
+            tree_reader.read_trees(root, pv_names, now_ns), marks_of_recorded
+        )
+        parts.emit_values(part, mark_and_count(items, marks_of_recorded))
+    parts.emit_values(SIZE_PART, [size_bytes])
 
 
-def _mark_for_archive(volume: FileHeader, marks: dict[str, bytes]) -> None:
-    """Make a PV's default mark explicit, since the unpacker cannot know which user packed it.
-
-    `marks` has the marks of the PVs with recorded owners, by name.
-    """
+def _mark_for_archive(volume: FileHeader, marks_of_recorded: dict[str, bytes]) -> None:
+    """Make a PV's default mark explicit, since the unpacker cannot know which user packed it."""
     name = os.fsdecode(volume.name)
     if not stat.S_ISDIR(volume.mode):
         raise OSError(f"the PV {name} is not a directory")
     if _mark_of(volume) is not None:
         return
-    if name in marks:
-        volume.xattrs.append((MARK_XATTR, marks[name]))
+    if name in marks_of_recorded:
+        volume.xattrs.append((MARK_XATTR, marks_of_recorded[name]))
     elif IS_HOST_ROOT:
         volume.xattrs.append((MARK_XATTR, volume_owners.REAL_IDS))
 
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Create the PVs in a new data directory, and flush them to disk."""
-    _check_free_space(data_dir, needed_bytes=sum(source.values(SIZE, int)))
+    _check_free_space(data_dir, needed_bytes=sum(source.values(SIZE_PART, int)))
     refused: list[str] = []
 
     def note_refused(path: str, error: OSError) -> None:
-        if len(refused) < NAMED_MAX:
+        if len(refused) < REFUSED_FILES_SHOWN_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
     owner_keeping = detect_owner_keeping()  # tells whether this host only records owners
@@ -153,33 +160,30 @@ def _adapt_owners(items: Iterable[TreeItem], owner_keeping: OwnerKeeping) -> Ite
         if isinstance(item, FileHeader):
             if item.depth == 0:
                 saved_mark = _mark_of(item)
-                _mark_for_this_user(item, has_ids=may_chown and last_uid > 0)
+                _mark_for_this_user(item, can_give_away_files=may_chown and last_uid > 0)
             if owner_keeping.are_recorded:
-                recorded_stream.record(item, has_owner=_has_owner(item, saved_mark))
+                recorded_stream.record(item, has_owner=_has_real_owner(item, saved_mark))
             item.uid = min(item.uid, last_uid) if may_chown else os.geteuid()
             item.gid = min(item.gid, last_gid) if may_chown else os.getegid()
         yield item
 
 
-def _has_owner(file: FileHeader, mark: bytes | None) -> bool:
+def _has_real_owner(file: FileHeader, mark: bytes | None) -> bool:
     """Return whether a file's IDs are those of the user that wrote it, given its PV's mark."""
     if mark == volume_owners.ONE_OWNER:  # here uid 0 only stands in for the container's user
         return file.uid != 0
     return mark == volume_owners.REAL_IDS
 
 
-def _mark_for_this_user(volume: FileHeader, *, has_ids: bool) -> None:
-    """Replace a PV's mark; none is set if the result is this user's default.
-
-    `has_ids` says whether this process can give files to other users.
-    """
+def _mark_for_this_user(volume: FileHeader, *, can_give_away_files: bool) -> None:
+    """Replace a PV's mark; none is set if the result is this user's default."""
     if not stat.S_ISDIR(volume.mode):
         raise ValueError(f"the PV {os.fsdecode(volume.name)!r} is not a directory")
     had_real_ids = _mark_of(volume) == volume_owners.REAL_IDS
     volume.xattrs = [(name, value) for name, value in volume.xattrs if name != MARK_XATTR]
     if IS_HOST_ROOT and not had_real_ids:
         volume.xattrs.append((MARK_XATTR, volume_owners.ONE_OWNER))
-    elif had_real_ids and has_ids and not IS_HOST_ROOT:
+    elif had_real_ids and can_give_away_files and not IS_HOST_ROOT:
         volume.xattrs.append((MARK_XATTR, volume_owners.REAL_IDS))
 
 

@@ -45,7 +45,7 @@ class Injector:
         self._command = command
         self._restart_lock = asyncio.Lock()
         self._started_s = 0.0
-        self._remaining = 0
+        self._unfinished_faults = 0
         self.outcomes: list[Outcome] = []
         self.all_ended = asyncio.Event()
         """Set when the last fault has ended; the cluster may still be recovering."""
@@ -53,7 +53,7 @@ class Injector:
     async def run(self, schedule: Sequence[Fault]) -> None:
         """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
         self._started_s = time.monotonic()
-        self._remaining = len(schedule)
+        self._unfinished_faults = len(schedule)
         try:
             async with TaskGroup() as tasks:
                 for fault in schedule:
@@ -72,8 +72,8 @@ class Injector:
             self._log_progress(f"{fault.label}: skipped, it is not running")
             return
         finally:
-            self._remaining -= 1
-            if not self._remaining:
+            self._unfinished_faults -= 1
+            if not self._unfinished_faults:
                 self.all_ended.set()
         ended_s = time.monotonic()
         recovered_s = math.inf  # stays infinite if the target does not recover in time
@@ -82,7 +82,7 @@ class Injector:
                 if (fault.kind, fault.target) == (KILL, SUPERVISOR):
                     await self._replace_supervisor()
                 await self._wait_until(
-                    lambda status: self._is_ready(status, fault.target, killed_pid)
+                    lambda status: self._has_recovered(status, fault.target, killed_pid)
                 )
                 recovered_s = time.monotonic()
         self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
@@ -123,7 +123,7 @@ class Injector:
                     self._log_progress(str(error).splitlines()[0])
                     await asyncio.sleep(RETRY_S)
 
-    def _is_ready(self, status: Status, target: str, killed_pid: int) -> bool:
+    def _has_recovered(self, status: Status, target: str, killed_pid: int) -> bool:
         """Return whether a target has recovered; for the disk or supervisor, the whole cluster."""
         for process in status["processes"]:
             if process["name"] == target:

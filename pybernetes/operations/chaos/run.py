@@ -51,16 +51,16 @@ def run(
     # A running supervisor holds the lock of the cluster's run directory.
     if run_dir.locked_by(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
-    planned = schedule(seed, seconds, targets or faults.targets(spec), kinds)
+    planned_faults = schedule(seed, seconds, targets or faults.targets(spec), kinds)
     with crashes.collecting(spec.run / crashes.LINK) as crash_reports:
-        code = asyncio.run(_run(spec, seed, planned, url))
+        code = asyncio.run(_run(spec, seed, planned_faults, url))
         for report in crash_reports():
             print(f"\n{report}", end="")
             code = 1
     return code
 
 
-async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str) -> int:
+async def _run(spec: ClusterSpec, seed: int, planned_faults: Sequence[Fault], url: str) -> int:
     """Inject the faults while sending requests to the API server and `url`; print the results.
 
     Return the exit code: 1 if a process never recovered.
@@ -71,24 +71,25 @@ async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str)
     async with connect(spec.kubeconfig) as client, load.session() as session:
         if url:
             await _check_url(session, url)
-        print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
+        print(f"Seed {seed}: {len(planned_faults)} faults. --seed {seed} repeats them.", flush=True)
         async with TaskGroup() as tasks:
             # Each task repeats a request until it is cancelled, and adds the results to its list.
-            loads = [
+            load_tasks = [
                 tasks.create_task(
                     load.repeat(lambda: client.get(Namespace, "default"), api_requests)
                 )
             ]
             if url:
-                loads.append(
+                load_tasks.append(
                     tasks.create_task(load.repeat(lambda: load.fetch(session, url), http_requests))
                 )
-            await injector.run(planned)
-            for task in loads:
+            await injector.run(planned_faults)
+            for task in load_tasks:
                 task.cancel()
     requests = {"API": api_requests, "HTTP": http_requests} if url else {"API": api_requests}
     print("\n" + format_table(injector.outcomes, requests))
-    return int(any(math.isinf(outcome.recovered_s) for outcome in injector.outcomes))
+    has_unrecovered_target = any(math.isinf(outcome.recovered_s) for outcome in injector.outcomes)
+    return 1 if has_unrecovered_target else 0
 
 
 async def _check_url(session: aiohttp.ClientSession, url: str) -> None:

@@ -8,12 +8,12 @@ from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.cluster import control
 from pybernetes.cluster.host_isolation import is_traced
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.linux.rootless_network import failure
+from pybernetes.linux import rootless_network
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.host_restrictions import USE_FULL
 
 from .. import status
-from ..in_docker.container import DATA
+from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
 from . import pasting
 from .checks import ERROR, OK, WARNING, Check
 from .findings import NO_DNS
@@ -69,7 +69,7 @@ def checks(
 
 def _stop_command(spec: ClusterSpec, pid: int | None) -> str:
     """Return the command with which the user can end an unresponsive supervisor."""
-    is_in_docker = str(spec.data_dir) == DATA  # the data directory of a cluster that runs in Docker
+    is_in_docker = str(spec.data_dir) == CONTAINER_DATA_DIR
     if is_in_docker:  # the container's PIDs mean nothing in the user's shell
         return "pybernetes down"
     return f"sudo kill -9 {pid}" if pasting.is_sudo() else f"kill -9 {pid}"
@@ -80,7 +80,9 @@ def _check_from_pod(
 ) -> Iterator[Check]:
     """Run a test pod, and yield a check for its start and for each of the ACTIONS that it tries."""
     # A rootless cluster has a pod network if its set-up has not failed, or ptrace emulates one.
-    has_network = spec.has_rootless_network and (not failure(spec.run) or is_traced())
+    has_network = spec.has_rootless_network and (
+        not rootless_network.failure(spec.run) or is_traced()
+    )
     has_dns = spec.privileged or has_network
     try:
         errors = asyncio.run(run_probes(spec, extra_targets, has_dns=has_dns))
@@ -91,15 +93,14 @@ def _check_from_pod(
         yield Check("pod", ERROR, f"cannot run a pod: {error}", SHOW_STATUS)
         return
     yield Check("pod", OK, "pods start")
-    # There is an error text for each attempted action; it is empty if the action succeeded.
-    for name, text in errors.items():
-        if not text:
-            yield Check(name, OK, f"a pod can {ACTIONS[name]}")
+    for action, error_text in errors.items():
+        if not error_text:
+            yield Check(action, OK, f"a pod can {ACTIONS[action]}")
             continue
         fix = host_fix or f"{LIST_POLICIES}; {SHOW_STATUS}"
-        if name == "egress" and not host_fix:
+        if action == "egress" and not host_fix:
             fix = "check that this machine reaches the address, without an HTTP proxy"
-        yield Check(name, ERROR, f"a pod cannot {ACTIONS[name]}: {text}", fix)
+        yield Check(action, ERROR, f"a pod cannot {ACTIONS[action]}: {error_text}", fix)
     if not has_dns:
         # USE_FULL advises restarting the cluster with `--full`.
         yield Check("dns", WARNING, NO_DNS, "" if spec.has_rootless_network else USE_FULL)

@@ -33,15 +33,17 @@ _NETWORK_ERROR: Final = re.compile(
     r"|serviceaccount/token|service token file",
     re.IGNORECASE,
 )
-_USER_ERROR: Final = re.compile(
+_USER_SWITCH_ERROR: Final = re.compile(
     r"(chown|ownership|set(res?|e)?[ug]id|groups|switching).*(invalid argument|not permitted)",
     re.IGNORECASE,
 )
-_OWNER_ERROR: Final = re.compile(r"permission denied|AccessDenied|wrong ownership", re.IGNORECASE)
-_ADDRESS_ERROR: Final = re.compile(
+_FILE_OWNER_ERROR: Final = re.compile(
+    r"permission denied|AccessDenied|wrong ownership", re.IGNORECASE
+)
+_LOOPBACK_ADDRESS_ERROR: Final = re.compile(
     r"no private (IP|IPv4|network)|non-?loopback|site.local|not advertisable", re.IGNORECASE
 )
-_FILE_ERROR: Final = re.compile(
+_MISSING_FILE_ERROR: Final = re.compile(
     r"no such file|not found|can't open|cannot open|no module named|cannot find module",
     re.IGNORECASE,
 )
@@ -71,12 +73,13 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     log = "\n".join(finding.log)
     cause = ""
     step = on_host("Run pods as Kubernetes does", USE_FULL)
-    if not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
+    shares_host_network = not spec.privileged and not spec.has_rootless_network
+    if shares_host_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
     elif restriction := await _rootless_restriction(spec, client, finding):
         cause = f"The cluster is rootless: {restriction.cause}."
         step = on_host("", restriction.fix)
-    elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):
+    elif spec.images == "auto" and finding.wants_log and _MISSING_FILE_ERROR.search(log):
         namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
             if image := _unused_image(await client.get(Pod, name, namespace), container):
@@ -85,9 +88,7 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
 
 
 def _with_local_fix(finding: Finding, spec: ClusterSpec) -> Finding:
-    """Adapt a finding's fix to this cluster, if the fix is to allow Linux namespaces on the
-    host.
-    """
+    """Adapt a finding's fix to this cluster, if the fix is to allow namespaces on the host."""
     if (fix := finding.host_fix) is None:
         return finding
     steps = on_host(fix.advice, _fix_with_restart(fix.restriction, spec))
@@ -100,17 +101,17 @@ def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
 
     if not spec.has_rootless_network or service.spec.cluster_ip in ("", "None"):
         return
-    moved = high_ports.of(spec.run)  # the cluster's mapping to other host ports, if it has one
+    port_mapping = high_ports.of(spec.run)
     load_balancer_ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
-    for host in load_balancer_ips or [service.spec.cluster_ip]:
+    for address in load_balancer_ips or [service.spec.cluster_ip]:
         for port in service.spec.ports:
             host_port = port.port
-            if moved:
-                host_port = moved.real(host, host_port, is_tcp=port.protocol != "UDP")
+            if port_mapping:
+                host_port = port_mapping.real(address, host_port, is_tcp=port.protocol != "UDP")
             elif not rootless_network.failure(spec.run):  # setting up the pod network did not fail
                 host_port = rootless_network.port_on_host(host_port)
             if host_port != port.port:
-                yield f"Without root, the host reaches port {port.port} at {host}:{host_port}."
+                yield f"Without root, the host reaches port {port.port} at {address}:{host_port}."
 
 
 def _fix_with_restart(restriction: Restriction, spec: ClusterSpec) -> str:
@@ -131,17 +132,17 @@ async def _rootless_restriction(
     log = "\n".join(finding.log)
     if spec.privileged or not finding.wants_log:
         return None
-    is_about_users = _USER_ERROR.search(log)
-    is_about_files = _OWNER_ERROR.search(log)
-    traced_because = finding.wants_log.traced_because  # None unless the container was traced
-    if _ADDRESS_ERROR.search(log):
-        if traced_because and spec.has_rootless_network:
+    is_about_users = _USER_SWITCH_ERROR.search(log)
+    is_about_files = _FILE_OWNER_ERROR.search(log)
+    tracing_cause = finding.wants_log.traced_because  # None unless the container was traced
+    if _LOOPBACK_ADDRESS_ERROR.search(log):
+        if tracing_cause and spec.has_rootless_network:
             return Restriction(
-                "its traced pods have loopback addresses", _fix_with_restart(traced_because, spec)
+                "its traced pods have loopback addresses", _fix_with_restart(tracing_cause, spec)
             )
         return _loopback_restriction(spec)
     # The remaining causes concern subordinate user IDs, which traced containers do not need.
-    if traced_because or not (is_about_users or is_about_files):
+    if tracing_cause or not (is_about_users or is_about_files):
         return None
     from pybernetes.cluster.host_isolation import user_id_restriction
 
@@ -201,5 +202,5 @@ def _is_on_image(status: ContainerStatus) -> bool:
 def _unused_image(pod: Pod, container: str) -> str:
     """Return the image of a container that ran on the host's files, and so has no image digest."""
     status = _container_status(pod, container)
-    is_ours = status.container_id.startswith("process://")
-    return status.image if is_ours and not _is_on_image(status) else ""
+    is_process_runtime = status.container_id.startswith("process://")
+    return status.image if is_process_runtime and not _is_on_image(status) else ""

@@ -39,21 +39,20 @@ from pybernetes.machinery.host_restrictions import (
 
 from .checks import ERROR, OK, WARNING, Check, check
 
-FILES_MIN: Final = 4096
+OPEN_FILES_MIN: Final = 4096
 """The minimum open file limit; the proxy needs two to six descriptors per Service connection."""
 INOTIFY_FREE_MIN: Final = 16
 """Free inotify instances. A node needs up to three, as do many pods; the limit is per user."""
 IN_DELETE_SELF: Final = 0x400
-ONLY_LIMITS: Final = "this affects only resource limits, and pods run without them"
+AFFECTS_ONLY_LIMITS: Final = "this affects only resource limits, and pods run without them"
 
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
-    """Yield the checks for the cluster `spec`, or for a cluster yet to be created if that is
-    None.
-    """
+    """Yield the checks for a cluster; if `spec` is None, for one that is yet to be created."""
+    running_spec = spec if is_up else None
     namespace_problem = host_isolation.namespace_restriction()
     is_traced = bool(namespace_problem) and host_isolation.is_traced()
-    yield _check_namespaces(namespace_problem, spec if is_up else None, is_traced=is_traced)
+    yield _check_namespaces(namespace_problem, running_spec, is_traced=is_traced)
     # In an unprivileged container or a sandbox, not even sudo can lift a restriction.
     is_confined = namespace_problem in (UNPRIVILEGED_CONTAINER, SANDBOX)
     is_privileged = preflight.is_privileged()
@@ -63,9 +62,9 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     # Only a privileged cluster connects its pods to a bridge in the host's network.
     is_bridged = spec.privileged if spec else is_privileged
-    yield from _check_firewall(spec if is_up else None, is_bridged=is_bridged)
+    yield from _check_firewall(running_spec, is_bridged=is_bridged)
     if not is_confined:
-        yield _check_network_policies(will_load=is_bridged and not is_up)
+        yield _check_network_policies(up_may_load=is_bridged and not is_up)
     yield from _check_routes(spec, is_privileged=is_privileged)
     yield from _check_file_systems(spec)
     yield file_limit()
@@ -84,52 +83,54 @@ def _check_cgroups(confinement: Restriction | None) -> Check:
     restriction = host_isolation.cgroup_restriction()
     if restriction:
         cause, fix = confinement or restriction
-        restriction = Restriction(f"{cause}; {ONLY_LIMITS}", fix)
+        restriction = Restriction(f"{cause}; {AFFECTS_ONLY_LIMITS}", fix)
     return check("cgroups", restriction, "limits are enforced", WARNING)
 
 
 def _check_namespaces(
-    restriction: Restriction | None, running: ClusterSpec | None, *, is_traced: bool
+    restriction: Restriction | None, running_spec: ClusterSpec | None, *, is_traced: bool
 ) -> Check:
-    """Check that namespaces are allowed. `running` is the cluster, if it is up.
+    """Check that namespaces are allowed.
 
     For a running cluster, a restriction is only a warning, because a separate check examines its
     pods.
     """
     if restriction is None:
         # The cluster needs a restart if it started before namespaces were allowed.
-        outdated = host_isolation.restart_restriction(running) if running else None
+        outdated = host_isolation.restart_restriction(running_spec) if running_spec else None
         return check("namespaces", outdated, "available", WARNING)
     # If a command can lift the restriction, the fix also restarts the running cluster.
-    cause, fix = host_isolation.with_restart(restriction, running)
+    cause, fix = host_isolation.with_restart(restriction, running_spec)
     if cause == APPARMOR.cause:
         profile = apparmor.file_for(own_process.script())
         if os.path.exists(profile):
             cause += f", and the profile {profile} is not in effect"
     if is_traced:
         return Check("namespaces", WARNING, f"{cause}, so pods run without isolation", fix)
-    return Check("namespaces", WARNING if running else ERROR, f"{cause}. {WITHOUT_PRIVILEGES}", fix)
+    return Check(
+        "namespaces", WARNING if running_spec else ERROR, f"{cause}. {WITHOUT_PRIVILEGES}", fix
+    )
 
 
-def _check_firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
-    if running and (restrictions := host_network.firewall_restrictions(running)):
+def _check_firewall(running_spec: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
+    if running_spec and (restrictions := host_network.firewall_restrictions(running_spec)):
         return [Check("firewall", ERROR, *restriction) for restriction in restrictions]
     names = ", ".join(host_network.firewalls())
     if not names:
         return [Check("firewall", OK, "none found")]
     if not is_bridged:
         return [Check("firewall", OK, f"{names}; a rootless cluster needs no rules")]
-    state = "open for pods" if running else "`up` opens it for pods, or prints the rule to add"
+    state = "open for pods" if running_spec else "`up` opens it for pods, or prints the rule to add"
     return [Check("firewall", OK, f"{names}; {state}")]
 
 
-def _check_network_policies(*, will_load: bool) -> Check:
-    """Check for the kernel module that NetworkPolicies need. With `will_load`, `up` may load it."""
+def _check_network_policies(*, up_may_load: bool) -> Check:
+    """Check for the kernel module that NetworkPolicies need."""
     from pybernetes.services.proxy.firewall import host_firewall, pod_network
 
     if pod_network.is_bridge_filtered():
         return Check("policies", OK, "br_netfilter is loaded")
-    if will_load:
+    if up_may_load:
         with suppress(OSError):  # no modprobe, or no such module
             host_firewall.modprobe("--dry-run", "br_netfilter")
             return Check("policies", OK, "`up` loads br_netfilter")
@@ -180,7 +181,7 @@ def _new_full_cluster() -> ClusterSpec:
 def file_limit() -> Check:
     """Check the hard limit on open files; services raise their soft limit themselves."""
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if limit >= FILES_MIN:
+    if limit >= OPEN_FILES_MIN:
         return Check("open-files", OK, f"the limit is {limit}")
     cause = f"the limit of {limit} open files allows only a few connections through Services"
     return Check("open-files", WARNING, cause, "sudo prlimit --pid $$ --nofile=1024:524288")

@@ -19,11 +19,11 @@ _PYBERNETES: Final = re.compile(r"(^|`|[:;&] |--scope )pybernetes(?= [a-z])")
 
 A command starts the advice, or follows a backtick, `: `, `; `, `&& ` or systemd-run's `--scope `.
 """
-_COMMAND: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
+_COMMAND_WITH_KUBECTL: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
 """A command that may call kubectl: from the start of the advice, or from `: `, to the line's
 end.
 """
-_KUBECTL: Final = re.compile(
+_KUBECTL_OR_QUOTED: Final = re.compile(
     r"(?<=^sh -exc )'(?P<script>[^']*)'$"  # a script, which has commands of its own
     r"|'[^']*'"  # other quoted text, matched only so that it is skipped
     r'|"[^"]*"'
@@ -34,19 +34,19 @@ _KUBECTL: Final = re.compile(
 
 def with_program(advice: str) -> str:
     """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
-    # `path` is this installation's `pybernetes` command. The advice must run that one, because an
-    # AppArmor profile for it would not cover another installation on the PATH.
-    path = own_process.script()
-    if not path:
+    # The advice must run this installation's `pybernetes`, because an AppArmor profile for it would
+    # not cover another installation on the PATH.
+    own_path = own_process.script()
+    if not own_path:
         return advice
-    is_on_path = os.path.realpath(shutil.which("pybernetes") or "") == path
+    is_on_path = os.path.realpath(shutil.which("pybernetes") or "") == own_path
     if is_on_path and not is_sudo():
         return advice
     advice = _PYBERNETES.sub(
-        lambda match: match[1] + shlex.join(_with_sudo_if_needed(path)), advice
+        lambda match: match[1] + shlex.join(_with_sudo_if_needed(own_path)), advice
     )
     # FULL_PATH is the text `"$(command -v pybernetes)"`, which some advice contains.
-    return advice.replace(FULL_PATH, shlex.quote(path))
+    return advice.replace(FULL_PATH, shlex.quote(own_path))
 
 
 def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
@@ -57,7 +57,7 @@ def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
     """
 
     def rewrite_command(command: str) -> str:
-        return _KUBECTL.sub(rewrite_part, command)
+        return _KUBECTL_OR_QUOTED.sub(rewrite_part, command)
 
     def rewrite_part(match: re.Match[str]) -> str:
         if match["script"]:
@@ -66,7 +66,7 @@ def with_kubectl(advice: str, kubectl: Sequence[str]) -> str:
             return shlex.join(kubectl)
         return match[0]  # quoted text stays as it is
 
-    return _COMMAND.sub(lambda match: rewrite_command(match[0]), advice)
+    return _COMMAND_WITH_KUBECTL.sub(lambda match: rewrite_command(match[0]), advice)
 
 
 def kubectl_for(spec: ClusterSpec) -> list[str]:

@@ -52,11 +52,11 @@ async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool
         probe_run = _ProbeRun(connection, f"doctor-{secrets.token_hex(4)}", image)
         try:
             last_node = spec.node_name(spec.nodes)  # the client runs on the first node
-            cluster_ip, server_ip = await probe_run.serve(last_node)
+            cluster_ip, server_ip = await probe_run.start_server(last_node)
             targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (cluster_ip, probe.PORT)}
             if has_dns:
                 targets |= {"dns": (probe_run.name, 0), "api": (spec.kubernetes_address, 443)}
-            return await probe_run.probe(spec.node_name(1), {**targets, **extra_targets})
+            return await probe_run.run_client(spec.node_name(1), {**targets, **extra_targets})
         finally:
             for kind in (Service, Pod):
                 await client.delete_collection_raw(
@@ -86,7 +86,7 @@ class _ProbeRun:
         self._image = image
         self.name = name
 
-    async def serve(self, node: str) -> tuple[str, str]:
+    async def start_server(self, node: str) -> tuple[str, str]:
         """Start the server; return its Service's ClusterIP and its pod IP."""
         pod_meta = await self._create_pod("server", node, "serve")
         owner = {
@@ -103,15 +103,16 @@ class _ProbeRun:
         service = await self._client.create_raw(Service.resource, service, NAMESPACE)
         server = await self._wait_for_pod(pod_meta["name"], "Running")
         selector = f"kubernetes.io/service-name={self.name}"
-        if not await self._wait(EndpointSlice, selector, _has_ready_endpoint):
+        if not await self._watch_until(EndpointSlice, selector, _has_ready_endpoint):
             raise PodError("the Service got no endpoint", "pybernetes status --verbose")
         return service["spec"]["clusterIP"], server.status.pod_ip
 
-    async def probe(self, node: str, targets: Targets) -> dict[str, str]:
+    async def run_client(self, node: str, targets: Targets) -> dict[str, str]:
         """Run the client; return each target's error, empty if it works."""
         name = (await self._create_pod("client", node, "probe", json.dumps(targets)))["name"]
-        client = await self._wait_for_pod(name, "Succeeded")
-        return {**dict.fromkeys(targets, ""), **json.loads(_termination_message(client) or "{}")}
+        client_pod = await self._wait_for_pod(name, "Succeeded")
+        errors_by_target = json.loads(_termination_message(client_pod) or "{}")
+        return {**dict.fromkeys(targets, ""), **errors_by_target}
 
     async def _create_pod(self, role: str, node: str, *arguments: str) -> Json:
         """Create a pod; return its metadata."""
@@ -127,11 +128,11 @@ class _ProbeRun:
         """Return a pod that has reached `phase` or reported its errors. Raises PodError."""
 
         def is_decided(pod: Pod) -> bool:
-            states = (status.state.waiting for status in pod.status.container_statuses)
-            is_blocked = any(waiting and waiting.message for waiting in states)
+            waiting_states = (status.state.waiting for status in pod.status.container_statuses)
+            is_blocked = any(waiting and waiting.message for waiting in waiting_states)
             return is_blocked or pod.status.phase in (phase, "Failed")
 
-        pod = await self._wait(Pod, f"app={name}", is_decided)
+        pod = await self._watch_until(Pod, f"app={name}", is_decided)
         # A failed client has done its job if its termination message is the JSON of its errors.
         if pod and (pod.status.phase == phase or _termination_message(pod).startswith("{")):
             return pod
@@ -145,7 +146,9 @@ class _ProbeRun:
             raise PodError(details, fix)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
 
-    async def _wait(self, kind: type[T], selector: str, is_done: Callable[[T], bool]) -> T | None:
+    async def _watch_until(
+        self, kind: type[T], selector: str, is_done: Callable[[T], bool]
+    ) -> T | None:
         """Return the first object that is done; None after TIMEOUT_S."""
         events = self._client.watch(
             kind, NAMESPACE, resource_version="", label_selector=selector, bookmarks=False

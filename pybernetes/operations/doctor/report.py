@@ -56,18 +56,18 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
     cluster_status = status.observe(spec) if spec else None  # None if the cluster is down
     if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
-    on_host = [
+    host_checks = [
         *package_checks,
         _check_runtime(spec),
         *host.checks(spec, is_up=cluster_status is not None),
     ]
-    yield from on_host
+    yield from host_checks
     if spec and cluster_status:
         from . import cluster
 
         # If a pod's network check fails, a firewall or route problem of the host is the likely
         # cause.
-        fixes = (check.fix for check in on_host if check.name in ("firewall", "routes"))
+        fixes = (check.fix for check in host_checks if check.name in ("firewall", "routes"))
         host_fix = next(filter(None, fixes), "")
         yield from cluster.checks(spec, cluster_status, outside, host_fix)
     elif commands := hints.for_running_clusters("doctor"):

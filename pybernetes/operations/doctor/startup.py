@@ -54,10 +54,10 @@ def rootless_note(spec: ClusterSpec) -> str:
     """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
     if spec.privileged or not spec.nodes or spec.runtime == "fake":
         return ""
-    from pybernetes.linux.rootless_network import failure
+    from pybernetes.linux import rootless_network
 
-    shared = "share the host's network and have no cluster DNS"
-    network_failure = failure(spec.run)  # the recorded reason why there is no pod network
+    host_network_effect = "share the host's network and have no cluster DNS"
+    network_failure = rootless_network.failure(spec.run)
     shares_host_network = bool(network_failure) or not spec.has_rootless_network
     if shares_host_network:
         from pybernetes.cluster.host_isolation import restart_restriction, with_restart
@@ -66,19 +66,21 @@ def rootless_note(spec: ClusterSpec) -> str:
         # If the host forbids namespaces, say so, with a fix that also restarts the cluster.
         if restriction := restrictions.restriction(network=False):
             restriction = with_restart(restriction, spec)
-            return _without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
+            return _note_without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
         # The host allows namespaces, but the cluster may have started before it did.
         if restriction := restart_restriction(spec):
             return f"Pods have no isolation, because {restriction}"
     if network_failure:
-        return f"Pods {shared}: {network_failure}"
-    effects = [f"pods {shared}"] if shares_host_network else []
+        return f"Pods {host_network_effect}: {network_failure}"
+    effects = [f"pods {host_network_effect}"] if shares_host_network else []
     if spec.images == "auto":
         effects.append("a container's `command` may run on the host's files")
     return f"Without --full, {', and '.join(effects)}." if effects else ""
 
 
-def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
+def _note_without_namespaces(
+    spec: ClusterSpec, restriction: Restriction, *, can_trace: bool
+) -> str:
     """Return the note for a host that forbids namespaces.
 
     `can_trace` says whether the host allows ptrace, with which containers can be emulated.

@@ -18,7 +18,7 @@ from pybernetes.services.apiserver.config import Config
 from . import flags, program
 
 PROGRAM = "kube-apiserver"
-CONTROLLERS = "PYBERNETES_ENVTEST_CONTROLLERS"
+CONTROLLERS_VARIABLE = "PYBERNETES_ENVTEST_CONTROLLERS"
 """The environment variable that names the controllers to run in this process, if any."""
 DEFAULTS = {
     "addons": "false",
@@ -33,45 +33,50 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
 
     A message for each ignored flag is appended to `warnings`.
     """
-    # `options` has the list of values of each flag. `flags.take` removes a flag from it, and
-    # returns its last value or a default.
-    options = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
-    if "authentication-config" not in options:  # its `anonymous` field excludes the flag
-        options.setdefault("anonymous-auth", ["true"])
-    if "authorization-config" not in options:
-        options.setdefault("authorization-mode", ["AlwaysAllow"])
-    if directory := flags.take(options, "cert-dir"):
-        options.setdefault("tls-cert-file", [os.path.join(directory, "apiserver.crt")])
-        options.setdefault("tls-private-key-file", [os.path.join(directory, "apiserver.key")])
-    if "tls-cert-file" not in options:
+    # `flags.take` removes a flag, and returns its last value or a default.
+    values_by_flag = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
+    if "authentication-config" not in values_by_flag:  # its `anonymous` field excludes the flag
+        values_by_flag.setdefault("anonymous-auth", ["true"])
+    if "authorization-config" not in values_by_flag:
+        values_by_flag.setdefault("authorization-mode", ["AlwaysAllow"])
+    if directory := flags.take(values_by_flag, "cert-dir"):
+        values_by_flag.setdefault("tls-cert-file", [os.path.join(directory, "apiserver.crt")])
+        values_by_flag.setdefault(
+            "tls-private-key-file", [os.path.join(directory, "apiserver.key")]
+        )
+    if "tls-cert-file" not in values_by_flag:
         raise ValueError("--cert-dir or --tls-cert-file is required")
-    if flags.take(options, "insecure-port", "0") != "0":
+    if flags.take(values_by_flag, "insecure-port", "0") != "0":
         raise ValueError("--insecure-port was removed in Kubernetes 1.24")
     # Our server enables NodeRestriction by default, and kube-apiserver does not.
-    if "NodeRestriction" not in ",".join(options.get("enable-admission-plugins", ())):
-        options.setdefault("disable-admission-plugins", []).append("NodeRestriction")
+    if "NodeRestriction" not in ",".join(values_by_flag.get("enable-admission-plugins", ())):
+        values_by_flag.setdefault("disable-admission-plugins", []).append("NodeRestriction")
     minor = releases.minor_of(
-        flags.take(options, "emulated-version", version).removeprefix("kube=")
+        flags.take(values_by_flag, "emulated-version", version).removeprefix("kube=")
     )
-    options["emulated-version"] = [f"1.{minor}"]
-    options["feature-gates"] = [*_gates(minor, flags.take_list(options, "feature-gates"), warnings)]
-    warnings += _api_warnings(releases.Release(minor), flags.take_list(options, "runtime-config"))
-    warnings += _drop_fixed_flags(options)
-    our_arguments = [*flags.for_service(Config, options, warnings)]
+    values_by_flag["emulated-version"] = [f"1.{minor}"]
+    values_by_flag["feature-gates"] = [
+        *_settable_gates(minor, flags.take_list(values_by_flag, "feature-gates"), warnings)
+    ]
+    warnings += _api_warnings(
+        releases.Release(minor), flags.take_list(values_by_flag, "runtime-config")
+    )
+    warnings += _drop_fixed_flags(values_by_flag)
+    our_arguments = [*flags.for_service(Config, values_by_flag, warnings)]
     config = configuration.parse(Config, PROGRAM, our_arguments, {})
-    if names := _requested_controllers():
+    if controller_names := _requested_controllers():
         from pybernetes.services.controller.config import Config as ControllerConfig
 
-        with configuration.checking(CONTROLLERS, ",".join(names)):
-            ControllerConfig(controllers=names)  # built only to reject unknown names
+        with configuration.checking(CONTROLLERS_VARIABLE, ",".join(controller_names)):
+            ControllerConfig(controllers=controller_names)  # built only to reject unknown names
     return replace(config, grpc_listen=config.listen)
 
 
 def _requested_controllers() -> tuple[str, ...]:
-    return tuple(os.environ.get(CONTROLLERS, "").replace(",", " ").split())
+    return tuple(os.environ.get(CONTROLLERS_VARIABLE, "").replace(",", " ").split())
 
 
-def _gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[str]:
+def _settable_gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[str]:
     """Yield the feature gates that we can set."""
     for entry in entries:
         gate, _, value = entry.removeprefix("kube:").partition("=")
@@ -102,16 +107,16 @@ def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator
             yield f"--runtime-config={entry} is ignored: alpha and beta APIs are not served"
 
 
-def _drop_fixed_flags(options: flags.Flags) -> Iterator[str]:
+def _drop_fixed_flags(values_by_flag: flags.Flags) -> Iterator[str]:
     """Remove the flags of which we support only one value; yield a warning for any other value."""
-    if flags.take(options, "allow-privileged", "true") != "true":
+    if flags.take(values_by_flag, "allow-privileged", "true") != "true":
         yield "--allow-privileged=false is ignored: privileged containers are always allowed"
-    signing_key = options.get("service-account-signing-key-file", [""])[-1]
-    for file in options.pop("service-account-key-file", ()):
+    signing_key = values_by_flag.get("service-account-signing-key-file", [""])[-1]
+    for file in values_by_flag.pop("service-account-key-file", ()):
         # A file with the signing key's name and another extension is taken to be its public half.
         if os.path.splitext(file)[0] != os.path.splitext(signing_key)[0]:
             yield f"--service-account-key-file={file} is ignored: the signing key verifies tokens"
-    issuers = options.get("service-account-issuer", [])
+    issuers = values_by_flag.get("service-account-issuer", [])
     if len(issuers) > 1:
         yield f"--service-account-issuer takes one value: using {issuers[0]}"
         del issuers[1:]
@@ -122,13 +127,13 @@ def _serve(config: Config) -> int:
     from pybernetes.services.apiserver.workers import first
 
     start = first.start  # starts the API server's first worker in this process
-    names = _requested_controllers()
+    controller_names = _requested_controllers()
     # `controllers.start` wraps the server's start. It also creates a client CA, so it is used even
     # without controllers if no such CA was given.
-    if names or config.tls_ca is None:
+    if controller_names or config.tls_ca is None:
         from . import controllers
 
-        start = partial(controllers.start, names)
+        start = partial(controllers.start, controller_names)
     # `program.run` has disabled the garbage collector for the imports.
     gc.freeze()
     gc.enable()

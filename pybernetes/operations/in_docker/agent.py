@@ -30,7 +30,7 @@ RESCAN_S = 3
 GREETING_TIMEOUT_S = 10
 STOP_TIMEOUT_S = 50
 """The stop timeout; shorter than Docker's, after which the container is killed."""
-LISTEN = "0A"
+STATE_LISTEN = "0A"
 """The state of a listening socket in /proc/net/tcp."""
 REACHED_FROM_LOOPBACK = ("0100007F", "0" * 8, "0" * 32)
 """127.0.0.1, 0.0.0.0 and :: in /proc/net."""
@@ -40,21 +40,21 @@ def listening_ports(table: Iterable[str]) -> Iterator[int]:
     """Yield the ports in the rows of /proc/net/tcp or tcp6 that accept connections to 127.0.0.1."""
     for row in table:
         _, local, _, state, *_ = row.split()
-        if state != LISTEN:  # listeners come first
+        if state != STATE_LISTEN:  # listeners come first
             return
         address, port = local.split(":")
         if address in REACHED_FROM_LOOPBACK:
             yield int(port, 16)
 
 
-def _sockets_in_use() -> tuple[str, ...]:
+def _socket_counts() -> tuple[str, ...]:
     """Return the numbers of TCP sockets in this network namespace."""
     text = "".join(file.read_text() for file in Path("/proc/net").glob("sockstat*"))
     return tuple(re.findall(r"TCP6?: inuse (\d+)", text))
 
 
 @lru_cache(maxsize=1)
-def _ports(_cache_key: object) -> list[int]:
+def _scan_ports(_cache_key: object) -> list[int]:
     """Return the listening ports. A scan takes 10 ms, so it is repeated only for a new key."""
     ports: set[int] = set()
     for name in ("tcp", "tcp6"):
@@ -64,15 +64,15 @@ def _ports(_cache_key: object) -> list[int]:
     return sorted(ports - {tunnel.PORT})
 
 
-def _report(data: Path) -> bytes:
+def _report(data_dir: Path) -> bytes:
     """Return a line of JSON with the listening ports, and the files that the host copies."""
     # Scan again when the number of sockets changes, and every RESCAN_S.
-    cache_key = (_sockets_in_use(), time.monotonic() // RESCAN_S)
-    ports = _ports(cache_key)
+    cache_key = (_socket_counts(), time.monotonic() // RESCAN_S)
+    ports = _scan_ports(cache_key)
     files = {}
     for name in tunnel.FILES:
         with suppress(FileNotFoundError):
-            files[name] = (data / name).read_text()
+            files[name] = (data_dir / name).read_text()
     return json.dumps({"ports": ports, "files": files}).encode() + b"\n"
 
 
@@ -91,12 +91,12 @@ async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
         if int(port) != tunnel.REPORTS:
             await tunnel.join((reader, writer), await asyncio.open_connection(LOOPBACK, int(port)))
             return
-        sent = b""
+        last_report = b""
         while not reader.at_eof():
             report = _report(data_dirs.home())
-            if report != sent:
+            if report != last_report:
                 writer.write(report)
-                sent = report
+                last_report = report
             await writer.drain()
             await asyncio.sleep(POLL_S)
 
@@ -107,8 +107,8 @@ async def _main() -> None:
     await asyncio.start_server(_serve, "0.0.0.0", tunnel.PORT, backlog=tunnel.BACKLOG)
     await stopping.wait()
     # The cluster's supervisor process holds the lock of the run directory while it runs.
-    if supervisor := run_dir.locked_by(data_dirs.home() / "run"):
-        await asyncio.to_thread(run_dir.end, [supervisor], STOP_TIMEOUT_S)
+    if supervisor_pid := run_dir.locked_by(data_dirs.home() / "run"):
+        await asyncio.to_thread(run_dir.end, [supervisor_pid], STOP_TIMEOUT_S)
 
 
 if __name__ == "__main__":

@@ -38,20 +38,20 @@ from ..down import STOP_TIMEOUT_S
 from . import engine, image, tunnel
 from .engine import docker
 
-VOLUME = "/var/lib/pybernetes"
-IMAGE_STORE = "PYBERNETES_IMAGE_STORE"
+VOLUME_DIR = "/var/lib/pybernetes"
+IMAGE_STORE_VARIABLE = "PYBERNETES_IMAGE_STORE"
 """This variable is set to `private`, so that image layers are stored in the volume."""
-DATA = f"{VOLUME}/data"
-HOST_FILES = f"{VOLUME}/host"
+DATA_DIR = f"{VOLUME_DIR}/data"
+HOST_FILES = f"{VOLUME_DIR}/host"
 """The prefix for copies of host files; the file's absolute path on the host follows."""
-ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
+MIRRORED_DATA_DIR = re.compile(rf"{DATA_DIR}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
 """Matches the container's data directory in paths that also exist on the host.
 
 Those are the kubeconfig, the logs, the CA, the admin's credentials, and the directory itself.
 """
-ORIGIN = "origin"
+ORIGIN_FILE = "origin"
 """A file in the host's data directory that records the directory's path, to detect a copy."""
-MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
+MODULES_MOUNT = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
 """The mount that `modprobe` needs. Unlike --volume, it fails if the host lacks the directory."""
 
 
@@ -75,13 +75,13 @@ class Container:
     """The --ingress flag as the user gave it, before `auto` is resolved to port numbers."""
 
     def save(self) -> None:
-        """Write the fields and the ORIGIN file to the host's data directory. Raises OSError."""
+        """Write the fields and ORIGIN_FILE to the host's data directory. Raises OSError."""
         self.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.directory.chmod(0o700)  # the user may have created the directory
         content = asdict(self)
         del content["directory"]
         replace_file(self.directory / data_dirs.IN_DOCKER, json.dumps(content, indent=2).encode())
-        replace_file(self.directory / ORIGIN, os.fsencode(self.directory))
+        replace_file(self.directory / ORIGIN_FILE, os.fsencode(self.directory))
 
     def inspect(self) -> dict[str, Any] | None:
         """Return Docker's description of the container; None if there is none."""
@@ -119,18 +119,18 @@ class Container:
             "--no-healthcheck",
             f"--stop-timeout={STOP_TIMEOUT_S}",
             *(f"--add-host={name}:host-gateway" for name in HOST_NAMES),
-            f"--volume={self.name}:{VOLUME}",
+            f"--volume={self.name}:{VOLUME_DIR}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
-            f"--env={data_dirs.VARIABLE}={DATA}",
+            f"--env={data_dirs.VARIABLE}={DATA_DIR}",
             f"--env={tunnel.TOKEN_VARIABLE}",
-            f"--env={IMAGE_STORE}=private",
+            f"--env={IMAGE_STORE_VARIABLE}=private",
             "--entrypoint=python3",
             image_name,
             "-m",
             f"{__package__}.agent",
         )
         # Try with the kernel modules mounted, and then without them.
-        if engine.attempt("create", MODULES, *arguments).returncode != 0:
+        if engine.attempt("create", MODULES_MOUNT, *arguments).returncode != 0:
             self._run_privileged("create", *arguments)
         image.remove_unused([inspection["Config"]["Image"]] if inspection else [])
 
@@ -223,7 +223,7 @@ class Container:
             directory = json.dumps(directory)[1:-1]
             flag = json.dumps(flag)[1:-1]
         text = text.replace(HOST_FILES, "")
-        text = ON_HOST.sub(lambda _: directory, text)
+        text = MIRRORED_DATA_DIR.sub(lambda _: directory, text)
         return hints.with_flag(text, flag)
 
     def _prepare_variables(self) -> dict[str, str]:
@@ -238,7 +238,7 @@ class Container:
             if name in image.PROXY_VARIABLES or name.startswith("PYBERNETES_")
         }
         variables.pop(data_dirs.VARIABLE, None)
-        variables.pop(IMAGE_STORE, None)
+        variables.pop(IMAGE_STORE_VARIABLE, None)
         for name, value in launch.settings_of(os.environ).items():
             if os.path.isabs(value) and os.path.isfile(value):
                 variables[name] = self.copy(value)
@@ -252,9 +252,7 @@ class Container:
             return self.write(path, file)
 
     def write(self, path: str, content: IO[bytes]) -> str:
-        """Store `content` as the copy of the host file `path`; return the copy's path in the
-        volume.
-        """
+        """Store `content` as the copy of the host file `path`; return the copy's path."""
         script = 'umask 077 && mkdir -p "${1%/*}" && cat >"$1.partial" && mv "$1.partial" "$1"'
         target = HOST_FILES + path
         docker("exec", "--interactive", self.name, "sh", "-c", script, "sh", target, stdin=content)
@@ -272,7 +270,7 @@ class Container:
         """Copy the services' logs to the host, where messages point. There may be none yet."""
         # Docker writes a tar archive to stdout, and we unpack it. If installed as a snap, Docker
         # cannot itself write to a hidden directory such as ~/.pybernetes.
-        command = ("docker", "cp", f"{self.name}:{DATA}/logs", "-")
+        command = ("docker", "cp", f"{self.name}:{DATA_DIR}/logs", "-")
         with suppress(subprocess.SubprocessError, tarfile.ReadError):
             packed = subprocess.run(
                 command, capture_output=True, check=True, timeout=engine.TIMEOUT_S
@@ -309,11 +307,11 @@ def of(directory: Path) -> Container:
         raise ClusterError(f"{file} is damaged, or from a newer release: {error}") from error
     # Reject a copied data directory, because it would share the container with its original. A
     # missing file is fine: the directory was moved rather than copied, or an older release wrote no
-    # ORIGIN file.
+    # ORIGIN_FILE.
     with suppress(FileNotFoundError, PermissionError):
-        origin = Path(os.fsdecode((directory / ORIGIN).read_bytes()))
-        original = origin / data_dirs.IN_DOCKER
-        if not original.samefile(file) and container.name in original.read_text():
+        origin = Path(os.fsdecode((directory / ORIGIN_FILE).read_bytes()))
+        original_file = origin / data_dirs.IN_DOCKER
+        if not original_file.samefile(file) and container.name in original_file.read_text():
             raise ClusterError(
                 f"{directory} is a duplicate of {origin}, and the data of both is in one Docker"
                 " volume; delete the duplicate with `rm -r`"

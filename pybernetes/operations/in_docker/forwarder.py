@@ -52,9 +52,9 @@ class Forwarder:
 
     async def run(self) -> None:
         """Run until the container stops. Closing standard output signals readiness to `up`."""
-        (reader, writer), first = await self.first_report()
+        (reader, writer), report_line = await self.first_report()
         with closing(writer):
-            await self._apply_report(first)
+            await self._apply_report(report_line)
             print("ready", flush=True)
             # This closes the pipe that `up` reads, and sends any later output to stderr.
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
@@ -70,20 +70,20 @@ class Forwarder:
         while True:
             try:
                 with ExitStack() as on_failure:
-                    reader, writer = await self._connect(tunnel.REPORTS)
+                    reader, writer = await self._open_tunnel(tunnel.REPORTS)
                     on_failure.callback(writer.close)
                     async with asyncio.timeout(FIRST_REPORT_TIMEOUT_S):
-                        first = await reader.readline()
-                    if not first:  # Docker's proxy accepts before it can reach the container
+                        report_line = await reader.readline()
+                    if not report_line:  # Docker's proxy accepts before it can reach the container
                         raise ConnectionError("the container has closed the connection")
                     on_failure.pop_all()
-                    return (reader, writer), first
+                    return (reader, writer), report_line
             except ConnectionError:
                 if time.monotonic() >= deadline_s:
                     raise
             await asyncio.sleep(CONNECT_RETRY_S)
 
-    async def _connect(self, port: int) -> tunnel.Stream:
+    async def _open_tunnel(self, port: int) -> tunnel.Stream:
         """Open a tunnel to a port in the container."""
         reader, writer = await asyncio.open_connection(
             LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX
@@ -97,13 +97,13 @@ class Forwarder:
         with closing(writer), suppress(OSError):  # the container is stopping
             # asyncio sets TCP_NODELAY itself only on sockets created with IPPROTO_TCP.
             writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await tunnel.join((reader, writer), await self._connect(port))
+            await tunnel.join((reader, writer), await self._open_tunnel(port))
 
     async def _apply_report(self, line: bytes) -> None:
         """Copy the reported files if they have changed, and listen on the reported ports."""
         report = json.loads(line)
         if report["files"] != self._files:
-            self._copy(report["files"])
+            self._copy_files(report["files"])
         # The API and Ingress ports stay open even while nothing in the container listens on them.
         desired_ports = [*ports.reserved_ports(self._spec), *report["ports"]]
         for port in self._servers.keys() - desired_ports:
@@ -118,7 +118,7 @@ class Forwarder:
                 )
         ports.save(self._directory, {port: self._host_ports[port] for port in self._servers})
 
-    def _copy(self, files: dict[str, str]) -> None:
+    def _copy_files(self, files: dict[str, str]) -> None:
         """Write the container's files to the host's data directory, and update the kubeconfig."""
         # The cluster's spec, cluster.json, is copied to the subdirectory MIRROR, from which
         # `mirrored` loads it.
@@ -132,11 +132,13 @@ class Forwarder:
                 replace_file(path, files[name].encode())
             else:
                 path.unlink(missing_ok=True)
-        self._spec = spec = data_dirs.mirrored(self._directory)
+        spec = data_dirs.mirrored(self._directory)
+        self._spec = spec
         if spec is not None:
-            has_same_endpoint = old_spec and (old_spec.api_port, old_spec.context) == (
-                spec.api_port,
-                spec.context,
+            has_same_endpoint = (
+                old_spec is not None
+                and old_spec.api_port == spec.api_port
+                and old_spec.context == spec.context
             )
             if has_same_endpoint:
                 kubeconfig.renew(spec)  # updates only the certificates, and keeps the user's edits

@@ -45,20 +45,20 @@ def ensure(base: str) -> str:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
         raise ClusterError("the package is not installed; run `pip install -e .`") from None
-    context = _context(package)
-    wheel = _wheel(package)
-    image = _image_name(base, {**context, **wheel})
+    context = _build_context(package)
+    wheel_files = _wheel_files(package)
+    image = _image_name(base, {**context, **wheel_files})
     if engine.has("image", image):
         return image
     print(f"Building the image {image}. The first build may take minutes.", flush=True)
-    if trusted := ca_file():  # added after hashing, so it does not affect the image's name
-        context["host-ca.pem"] = Path(trusted).read_bytes()
+    if host_ca_file := ca_file():  # added after hashing, so it does not affect the image's name
+        context["host-ca.pem"] = Path(host_ca_file).read_bytes()
     wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
     build_args = [f"PACKAGE=/src/{wheel_name}"]
     if base:
         build_args.append(f"BASE={base}")
     build_args += [name for name in PROXY_VARIABLES if name in os.environ]
-    build(image, context | {wheel_name: _zip(wheel)}, build_args)
+    build(image, context | {wheel_name: _zip(wheel_files)}, build_args)
     return image
 
 
@@ -83,7 +83,7 @@ def ca_file() -> str:
     return os.path.abspath(path) if os.path.isfile(path) else ""
 
 
-def _context(package: metadata.Distribution) -> dict[str, bytes]:
+def _build_context(package: metadata.Distribution) -> dict[str, bytes]:
     """Return the files that the Dockerfile needs besides the wheel."""
     root = PACKAGE if (PACKAGE / BUILD_FILES[0]).exists() else PACKAGE.parent
     dependencies = [line for line in package.requires or () if "extra ==" not in line]
@@ -93,9 +93,11 @@ def _context(package: metadata.Distribution) -> dict[str, bytes]:
     }
 
 
-def _wheel(package: metadata.Distribution) -> dict[str, bytes]:
+def _wheel_files(package: metadata.Distribution) -> dict[str, bytes]:
     """Return the files of a wheel. Unlike its dependencies, the package is pure Python."""
-    files = {str(path.relative_to(PACKAGE.parent)): path.read_bytes() for path in _files(PACKAGE)}
+    files = {
+        str(path.relative_to(PACKAGE.parent)): path.read_bytes() for path in _package_files(PACKAGE)
+    }
     info = {
         name: (package.read_text(name) or "").encode() for name in ("METADATA", "entry_points.txt")
     }
@@ -104,10 +106,10 @@ def _wheel(package: metadata.Distribution) -> dict[str, bytes]:
     return files
 
 
-def _files(directory: Path) -> Iterator[Path]:
+def _package_files(directory: Path) -> Iterator[Path]:
     for path in directory.iterdir():
         if path.name != "__pycache__" and not path.name.startswith("."):
-            yield from _files(path) if path.is_dir() else [path]
+            yield from _package_files(path) if path.is_dir() else [path]
 
 
 def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
@@ -139,14 +141,14 @@ def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
         check=False,
     )
     if result.returncode != 0:
-        last = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
+        last_lines = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
         # A Restriction prints as a cause and its fix.
         failure = Restriction(
             "The build needs the base image's registry and PyPI",
             "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"
             " `pybernetes up --in-docker --base-image IMAGE`",
         )
-        raise ClusterError("\n  ".join(["cannot build the image:", *last]) + f"\n{failure}")
+        raise ClusterError("\n  ".join(["cannot build the image:", *last_lines]) + f"\n{failure}")
 
 
 def remove_unused(images: list[str]) -> None:

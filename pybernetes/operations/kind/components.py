@@ -20,7 +20,7 @@ from .kubeadm import COMPONENTS, Settings
 
 SERVICES = dict(zip(COMPONENTS, ("apiserver", "controller", "scheduler", "store"), strict=True))
 """Our service for each of kubeadm's apiServer, controllerManager, scheduler and etcd.local."""
-FIXED = (
+FIXED_FIELDS = (
     "listen",
     "extra_listen",
     "grpc_listen",
@@ -56,7 +56,7 @@ FIXED = (
     "advertise_client_urls",
 )
 """The `Config` fields that the cluster sets itself, and that a patch cannot change."""
-RENAMED = {
+RENAMED_FLAGS = {
     "default-(not-ready|unreachable)-toleration-seconds": "default-toleration-s",
     "node-monitor-grace-period": "node-monitor-grace-s",
     "concurrent-.+-syncs": "concurrent-syncs",
@@ -82,28 +82,29 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
             continue
         config_class = import_module(f"pybernetes.services.{SERVICES[component]}.config").Config
         fields_by_flag = {
-            flag.removeprefix("--"): field
+            spelling.removeprefix("--"): field
             for field in dataclasses.fields(config_class)
-            for flag in flags_of(field)
+            for spelling in flags_of(field)
         }
         prefix = environment_prefix(f"pybernetes-{SERVICES[component]}")
-        # These are the component's extraVolumes, which mount paths of the node into its pod.
+        # A component's extraVolumes mount paths of the node into its pod.
         paths = settings.volumes.get(component, {}).items()
-        volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
-        for name, values in settings.arguments[component].items():
-            flag_path = f"{component}.extraArgs.{name}"
-            field = _find_field(flag_path, name, fields_by_flag, warn)
+        extra_volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
+        for flag, values in settings.arguments[component].items():
+            flag_path = f"{component}.extraArgs.{flag}"
+            field = _find_field(flag_path, flag, fields_by_flag, warn)
             if field is None:
                 continue
-            value = _convert_value(flag_path, name, field, values, config_class, warn)
+            value = _convert_value(flag_path, flag, field, values, config_class, warn)
             if Path in get_args(field.type) or field.name == "audit_log_path":
-                path = host_path(flag_path, value, volumes, mounts, warn)
+                path = host_path(flag_path, value, extra_volumes, mounts, warn)
                 if path is None:
                     continue
                 value = path
             our_flag = flags_of(field)[0]  # a second entry would be an alias
             variable = variable_of(prefix, our_flag)
-            if variables.setdefault(variable, value) != value:
+            first_value = variables.setdefault(variable, value)
+            if first_value != value:
                 warn(f"{flag_path} is ignored: it shares {our_flag} with an earlier flag")
     # Our API server has a second toleration time, for pods that have a controller. Kubernetes' flag
     # stands for both.
@@ -113,15 +114,15 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
 
 
 def _find_field(
-    flag_path: str, name: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
+    flag_path: str, flag: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
 ) -> dataclasses.Field[Any] | None:
     """Return the `Config` field for a Kubernetes flag; warn and return None if none may be set."""
-    our_name = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
+    our_flag = next((new for old, new in RENAMED_FLAGS.items() if re.fullmatch(old, flag)), flag)
     # Where Kubernetes has a duration flag `NAME`, ours is often `NAME-s`, in seconds.
-    field = fields_by_flag.get(our_name) or fields_by_flag.get(f"{name}-s")
-    if field is not None and field.name not in FIXED:
+    field = fields_by_flag.get(our_flag) or fields_by_flag.get(f"{flag}-s")
+    if field is not None and field.name not in FIXED_FIELDS:
         return field
-    is_fixed = field is not None or our_name.replace("-", "_") in FIXED
+    is_fixed = field is not None or our_flag.replace("-", "_") in FIXED_FIELDS
     reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
     warn(f"{flag_path} is ignored: {reason}")
     return None
@@ -129,13 +130,13 @@ def _find_field(
 
 def _convert_value(
     flag_path: str,
-    name: str,
+    flag: str,
     field: dataclasses.Field[Any],
     values: list[str],
     config_class: Any,
     warn: Warn,
 ) -> str:
-    """Convert the values of the flag `name` to the text for a `Config` field.
+    """Convert the values of a Kubernetes flag to the text for a `Config` field.
 
     `flag_path` locates the flag in kind's config, for messages: `apiServer.extraArgs.v`.
     """
@@ -148,7 +149,7 @@ def _convert_value(
         return ",".join(values)
     if len(values) > 1:
         warn(f"{flag_path} takes one value: using {values[0]}")
-    is_go_duration = field.name.endswith("_s") and not name.endswith(("-s", "-seconds"))
+    is_go_duration = field.name.endswith("_s") and not flag.endswith(("-s", "-seconds"))
     if not is_go_duration:
         return values[0]
     try:

@@ -24,10 +24,10 @@ from pybernetes.rules.host_ports import ANY_IP
 from . import containerd, kubeadm
 
 CONTROL_PLANE = "control-plane"
-TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
+CONTROL_PLANE_TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
 NODE_NAME_MAX = 63
 """The limit of the label kubernetes.io/hostname, in kind too."""
-NODE_FILES = (
+NODE_IMAGE_PATHS = (
     "/etc/containerd",
     "/etc/kubernetes/manifests",
     "/etc/ssl/certs",
@@ -41,8 +41,8 @@ NODE_FILES = (
 SERVICE_SUBNET_IPV6 = "fd00:10:96::/112"
 """kind's default."""
 
-_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
-_SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
+_VALID_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
+_DOCUMENT_SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
 
 
 class _Strict(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
@@ -156,26 +156,31 @@ def parse(text: bytes) -> Cluster:
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
     # Subnets that a kubeadm patch sets override those of `networking`.
     values = kubeadm_settings(cluster, api_server_node(cluster)).values
-    subnets = {key: values[key] for key in ("pod_subnet", "service_subnet") if key in values}
-    networking = msgspec.structs.replace(cluster.networking, **subnets)
+    patched_subnets = {
+        key: values[key] for key in ("pod_subnet", "service_subnet") if key in values
+    }
+    networking = msgspec.structs.replace(cluster.networking, **patched_subnets)
     return msgspec.structs.replace(cluster, networking=networking)
 
 
-def node_names(name: str, cluster: Cluster) -> list[str]:
+def node_names(cluster_name: str, cluster: Cluster) -> list[str]:
     """Return NAME-control-plane, NAME-worker, NAME-worker2 and so on. Raises ClusterError."""
-    if not _NAME.fullmatch(name):
-        raise ClusterError(f"{name!r} is not a valid cluster name: it must match {_NAME.pattern}")
+    if not _VALID_NAME.fullmatch(cluster_name):
+        raise ClusterError(
+            f"{cluster_name!r} is not a valid cluster name: it must match {_VALID_NAME.pattern}"
+        )
     role_counts: Counter[str] = Counter()
     assigned_names = []
     for index, node in enumerate(cluster.nodes):
         role_counts[node.role] += 1
-        number = role_counts[node.role] if role_counts[node.role] > 1 else ""
+        suffix = role_counts[node.role] if role_counts[node.role] > 1 else ""
         node_name = (
-            kubeadm_settings(cluster, index).values.get("name") or f"{name}-{node.role}{number}"
+            kubeadm_settings(cluster, index).values.get("name")
+            or f"{cluster_name}-{node.role}{suffix}"
         )
-        if node_name in assigned_names or not _NAME.fullmatch(node_name):
+        if node_name in assigned_names or not _VALID_NAME.fullmatch(node_name):
             raise ClusterError(
-                f"the node name {node_name!r} must be unique and match {_NAME.pattern}"
+                f"the node name {node_name!r} must be unique and match {_VALID_NAME.pattern}"
             )
         assigned_names.append(node_name)
     longest = max(assigned_names, key=len)
@@ -191,15 +196,15 @@ def api_server_node(cluster: Cluster) -> int:
     return next(i for i, node in enumerate(cluster.nodes) if node.role == CONTROL_PLANE)
 
 
-def _parse_patches(cluster: Cluster, index: int | None) -> list[kubeadm.Patch]:
+def _parse_patches(cluster: Cluster, node_index: int | None) -> list[kubeadm.Patch]:
     """Parse the patches of a node, or with None those of the cluster. Raises ValueError."""
-    owner = cluster if index is None else cluster.nodes[index]
-    prefix = "" if index is None else f"nodes[{index}]."
+    owner = cluster if node_index is None else cluster.nodes[node_index]
+    prefix = "" if node_index is None else f"nodes[{node_index}]."
     patches: list[kubeadm.Patch] = []
     try:
         for number, text in enumerate(owner.kubeadm_config_patches):
             field = f"kubeadmConfigPatches[{number}]"
-            for document in _SEPARATOR.split(text):
+            for document in _DOCUMENT_SEPARATOR.split(text):
                 patches += kubeadm.merge_patch(document)
         for number, patch in enumerate(owner.json_patches):
             field = f"kubeadmConfigPatchesJSON6902[{number}]"
@@ -214,13 +219,17 @@ def kubeadm_settings(cluster: Cluster, index: int) -> kubeadm.Settings:
 
     As with kubeadm, the other nodes inherit the first control-plane node's KubeletConfiguration.
     """
-    first = api_server_node(cluster)
+    init_index = api_server_node(cluster)
     # The first control-plane node would run `kubeadm init`, and all others `kubeadm join`.
-    unused_kind = kubeadm.JOIN if index == first else kubeadm.INIT
-    patches = [patch for patch in _parse_patches(cluster, None) if patch.kind != unused_kind]
-    if index == first:
+    unused_kind = kubeadm.JOIN if index == init_index else kubeadm.INIT
+    patches = [
+        patch for patch in _parse_patches(cluster, node_index=None) if patch.kind != unused_kind
+    ]
+    if index == init_index:
         return kubeadm.settings(patches + _parse_patches(cluster, index))
-    patches += (patch for patch in _parse_patches(cluster, first) if patch.kind == kubeadm.KUBELET)
+    patches += (
+        patch for patch in _parse_patches(cluster, init_index) if patch.kind == kubeadm.KUBELET
+    )
     patches += _parse_patches(cluster, index)
     return kubeadm.settings([patch for patch in patches if patch.kind != kubeadm.CLUSTER])
 
@@ -242,8 +251,12 @@ def taints(cluster: Cluster, index: int) -> list[str]:
     roles = [node.role for node in cluster.nodes]
     node_taints = kubeadm_settings(cluster, index).taints
     if node_taints is None:  # no patch sets them
-        node_taints = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
-    return [taint for taint in node_taints if taint != TAINT or len(roles) > 1]
+        node_taints = (
+            [CONTROL_PLANE_TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
+        )
+    if len(roles) > 1:
+        return list(node_taints)
+    return [taint for taint in node_taints if taint != CONTROL_PLANE_TAINT]
 
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
@@ -257,9 +270,9 @@ def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
         for cidr in _split_cidrs(text):
             if is_privileged and re.fullmatch(r"[0-9.]+/16", cidr):
                 fields[field] = cidr
-    services = _split_cidrs(networking.service_subnet)
-    if networking.ip_family == "dual" or len(services) > 1:
-        ipv6_cidrs = (cidr for cidr in services if ":" in cidr)
+    service_cidrs = _split_cidrs(networking.service_subnet)
+    if networking.ip_family == "dual" or len(service_cidrs) > 1:
+        ipv6_cidrs = (cidr for cidr in service_cidrs if ":" in cidr)
         fields["service_cidr_ipv6"] = next(ipv6_cidrs, SERVICE_SUBNET_IPV6)
     return fields
 
@@ -288,8 +301,8 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
         yield "containerdConfigPatchesJSON6902 is ignored: the cluster has no containerd of its own"
     if sum(node.role == CONTROL_PLANE for node in cluster.nodes) > 1:
         yield "several control-plane nodes share one API server and one store"
-    networking = _networking_warnings(cluster.networking, is_privileged=is_privileged)
-    yield from (f"networking.{text}" for text in networking)
+    networking_warnings = _networking_warnings(cluster.networking, is_privileged=is_privileged)
+    yield from (f"networking.{text}" for text in networking_warnings)
     for index, node in enumerate(cluster.nodes):
         yield from (f"nodes[{index}].{text}" for text in _node_warnings(node))
 
@@ -332,7 +345,7 @@ def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iter
 def _node_warnings(node: Node) -> Iterator[str]:
     for index, mount in enumerate(node.extra_mounts):
         field = f"extraMounts[{index}]"
-        if f"{mount.container_path}/".startswith(tuple(f"{path}/" for path in NODE_FILES)):
+        if f"{mount.container_path}/".startswith(tuple(f"{path}/" for path in NODE_IMAGE_PATHS)):
             yield f"{field} is only for volumes: the node does not use {mount.container_path}"
         if mount.selinux_relabel:
             yield f"{field}.selinuxRelabel is ignored: the files keep their labels"

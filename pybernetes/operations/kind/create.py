@@ -29,7 +29,7 @@ from pybernetes.services.nodeagent.core.volumes import extra_mounts
 from ..up import bring_up
 from . import config, containerd, coredns, kind_release, release
 
-SETTINGS = {
+FIELDS_BY_VARIABLE = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
     "PYBERNETES_KIND_IMAGES": "images",
     "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
@@ -91,24 +91,24 @@ def spec_fields(
 
     `warn` receives the warnings, and `log` the progress messages.
     """
-    names = config.node_names(name, cluster)
+    node_names = config.node_names(name, cluster)
     try:
-        kubelets, patched_fields = _patched_fields(cluster, warn)
+        kubelet_configs, patched_fields = _patched_fields(cluster, warn)
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     registries = containerd.parse(cluster.containerd_config_patches)
     # These entries are stored in cluster.json. Each node's agent reads its own, in `node.py`.
     nodes = [
         {
-            "name": names[index],
+            "name": node_names[index],
             "taints": config.taints(cluster, index),
             # Whether the node has the mirror pods, and whether these include kind's addons.
             "mirrors": index == config.api_server_node(cluster),
             "addons": True,
             # `mount.flag` is a value for --extra-mounts: HOST_PATH:CONTAINER_PATH[:ro].
             "mounts": [mount.flag for mount in node.extra_mounts],
-            "port_mappings": list(_port_mappings(names[index], node, warn, log)),
-            "kubelet": kubelets[index],
+            "port_mappings": list(_port_mappings(node_names[index], node, warn, log)),
+            "kubelet": kubelet_configs[index],
             # These mirrors are alternative image registries, and unrelated to mirror pods.
             "registries": [registries.mirrors, registries.insecure],
         }
@@ -116,14 +116,14 @@ def spec_fields(
     ]
     networking = cluster.networking
     port = networking.api_server_port
-    settings = {
+    environment_fields = {
         field: os.environ[variable]
-        for variable, field in SETTINGS.items()
+        for variable, field in FIELDS_BY_VARIABLE.items()
         if os.environ.get(variable)
     }
-    if settings.get("runtime", "auto") in ("auto", "process"):
+    if environment_fields.get("runtime", "auto") in ("auto", "process"):
         # As in kind, give each pod its own network and cluster DNS, instead of the host's network.
-        settings.setdefault("rootless_network", ISOLATED)
+        environment_fields.setdefault("rootless_network", ISOLATED)
     return {
         "nodes": len(nodes),
         "kind_nodes": nodes,
@@ -133,7 +133,7 @@ def spec_fields(
         "images": "always",  # never run a host program in place of a container's image
         **patched_fields,
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
-        **settings,
+        **environment_fields,
     }
 
 
@@ -156,7 +156,7 @@ def _patched_fields(
     unique_sans = dict.fromkeys(name.lower() for name in control_plane.cert_sans if name)
     fields["tls_sans"] = ",".join(unique_sans)
     fields["environment"] = {}
-    kubelets = [settings.kubelet for settings in node_settings]
+    kubelet_configs = [settings.kubelet for settings in node_settings]
     if any(settings.arguments or settings.kubelet for settings in node_settings):
         from . import components, kubelet  # imported late, because they load parts of the services
 
@@ -167,7 +167,7 @@ def _patched_fields(
         fields["environment"] = components.environment(
             control_plane, mounts[control_plane_index], warnings.append
         )
-        kubelets = [
+        kubelet_configs = [
             kubelet.configuration(settings, node_mounts, warnings.append)
             for settings, node_mounts in zip(node_settings, mounts, strict=True)
         ]
@@ -179,30 +179,30 @@ def _patched_fields(
         fields["environment"].setdefault(
             ISSUER_VARIABLE, f"https://kubernetes.default.svc.{domain}"
         )
-    return kubelets, fields
+    return kubelet_configs, fields
 
 
 def _port_mappings(
-    name: str, node: config.Node, warn: Callable[[str], None], log: Callable[[str], None]
+    node_name: str, node: config.Node, warn: Callable[[str], None], log: Callable[[str], None]
 ) -> Iterator[list[Any]]:
     """Yield `[host address, host port, node port, protocol]` for a node's extraPortMappings.
 
     A mapping whose host port is unavailable causes a warning, but is still yielded.
     """
     for mapping in node.extra_port_mappings:
-        port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
+        host_port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
         protocol = mapping.protocol.upper()
         if protocol == "SCTP":  # unsupported; `config.py` has the warning for it
             continue
-        if not ports.is_free(port, mapping.address, is_udp=protocol == "UDP"):
-            warn(f"hostPort {port} is in use or needs root: {name} cannot listen there")
+        if not ports.is_free(host_port, mapping.address, is_udp=protocol == "UDP"):
+            warn(f"hostPort {host_port} is in use or needs root: {node_name} cannot listen there")
         else:
-            target = f"{name}:{mapping.container_port}"
-            log(f" • Port {mapping.address}:{port}/{protocol} leads to {target}")
+            target = f"{node_name}:{mapping.container_port}"
+            log(f" • Port {mapping.address}:{host_port}/{protocol} leads to {target}")
         for address in _listen_addresses(mapping.address):
             # NodePorts and hostPorts already listen on 127.0.0.1.
-            if (address, port) != (LOOPBACK, mapping.container_port):
-                yield [address, port, mapping.container_port, protocol]
+            if (address, host_port) != (LOOPBACK, mapping.container_port):
+                yield [address, host_port, mapping.container_port, protocol]
 
 
 def _listen_addresses(address: str) -> list[str]:
@@ -213,12 +213,12 @@ def _listen_addresses(address: str) -> list[str]:
     """
     if address.startswith("127."):
         return [address]
-    bridges = {index for index, name in socket.if_nameindex() if name.startswith("pyb")}
+    bridge_indexes = {index for index, name in socket.if_nameindex() if name.startswith("pyb")}
     with Netlink() as netlink:
         host_addresses = [
             str(interface.ip)
             for index, interface in netlink.all_addresses()
-            if index not in bridges
+            if index not in bridge_indexes
         ]
     if address not in (ANY_IP, *host_addresses):
         raise ClusterError(f"listenAddress {address} is not an address of this machine")
@@ -269,13 +269,13 @@ async def _add_kind_objects(spec: ClusterSpec, cluster: config.Cluster) -> None:
         # Wait for one ready container for each control-plane component and each addon.
         while True:
             pods = await client.list(Pod)
-            ready = [
+            ready_containers = [
                 container
                 for pod in pods.items
                 for container in pod.status.container_statuses
                 if container.ready
             ]
-            if len(ready) >= len(COMPONENTS) + len(ADDONS):
+            if len(ready_containers) >= len(COMPONENTS) + len(ADDONS):
                 return
             version = pods.resource_version
             async with aclosing(client.watch(Pod, resource_version=version)) as events:

@@ -22,8 +22,8 @@ INIT = "InitConfiguration"
 JOIN = "JoinConfiguration"
 KUBELET_ARGS = "nodeRegistration.kubeletExtraArgs"
 COMPONENTS = ("apiServer", "controllerManager", "scheduler", "etcd.local")
-EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-VALUES = {
+TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+VALUE_KEYS = {
     "networking.podSubnet": "pod_subnet",
     "networking.serviceSubnet": "service_subnet",
     "apiServer.extraArgs.service-cluster-ip-range": "service_subnet",
@@ -36,15 +36,15 @@ VALUES = {
 }
 """The fields that have one string, and their keys in `Settings.values`."""
 
-_NODE: dict[str, Any] = {"nodeRegistration": {"kubeletExtraArgs": {}}}
-_GENERATED: dict[str, Any] = {
+_NODE_SKELETON: dict[str, Any] = {"nodeRegistration": {"kubeletExtraArgs": {}}}
+_SKELETONS: dict[str, Any] = {
     CLUSTER: {
         "apiServer": {"certSANs": [], "extraArgs": {}},
         "controllerManager": {"extraArgs": {}},
         "scheduler": {"extraArgs": {}},
         "networking": {},
     },
-    INIT: _NODE,
+    INIT: _NODE_SKELETON,
     KUBELET: {"evictionHard": {}},
 }
 """The skeletons of kind's documents, with the parent fields that JSON patches rely on."""
@@ -66,7 +66,7 @@ class Settings:
     """What the patches of one node ask for."""
 
     values: dict[str, str] = field(default_factory=dict)
-    """The settings that are one string, by the name that VALUES gives: `pod_subnet`."""
+    """The settings that are one string, by the name that VALUE_KEYS gives: `pod_subnet`."""
     labels: dict[str, str] = field(default_factory=dict)
     arguments: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """The flags by component or KUBELET, without dashes: `{"apiServer": {"v": ["2"]}}`."""
@@ -87,7 +87,7 @@ def merge_patch(text: str) -> Iterator[Patch]:
     if (tree := yaml_text.parse(text)) is not None:
         if not isinstance(tree, dict) or not isinstance(tree.get("kind"), str):
             raise ValueError("must be a mapping with a kind, such as ClusterConfiguration")
-        yield Patch(tree["kind"], _with_mappings(tree))
+        yield Patch(tree["kind"], _args_as_mappings(tree))
 
 
 def json_patch(kind: str, text: str) -> Iterator[Patch]:
@@ -99,22 +99,22 @@ def json_patch(kind: str, text: str) -> Iterator[Patch]:
         argument = _NEW_ARGUMENT.fullmatch(path)
         if argument and operation.get("op") == "add":
             # Our documents keep arguments in mappings, so the new item becomes a new key.
-            as_mapping = _with_mappings([operation.get("value")], argument["list"])
+            as_mapping = _args_as_mappings([operation.get("value")], argument["list"])
             ((name, value),) = as_mapping.items()
             path = f"{argument['list']}/{name}"
         else:
-            value = _with_mappings(operation.get("value"), path)
+            value = _args_as_mappings(operation.get("value"), path)
         yield Patch(kind, {**operation, "path": path, "value": value}, is_operation=True)
 
 
-def _with_mappings(tree: Any, path: str = "") -> Any:
+def _args_as_mappings(tree: Any, path: str = "") -> Any:
     """Convert v1beta4's lists of arguments anywhere in a tree to mappings, as v1beta3 has them.
 
     `[{"name": "v", "value": "2"}]` becomes `{"v": ["2"]}`; the list allows for a repeated flag.
     `path` is the key or the JSON pointer of `tree`.
     """
     if isinstance(tree, dict):
-        return {key: _with_mappings(value, str(key)) for key, value in tree.items()}
+        return {key: _args_as_mappings(value, str(key)) for key, value in tree.items()}
     if not (isinstance(tree, list) and path.endswith(("extraArgs", "ExtraArgs"))):
         return tree
     arguments: dict[str, list[Any]] = {}
@@ -127,7 +127,7 @@ def _with_mappings(tree: Any, path: str = "") -> Any:
 
 def settings(patches: list[Patch]) -> Settings:
     """Apply one node's patches in order. Raises ValueError with the field path."""
-    documents = dict(_GENERATED)
+    documents = dict(_SKELETONS)
     result = Settings()
     for patch in patches:
         kind = INIT if patch.kind == JOIN else patch.kind  # both have the node's registration
@@ -173,8 +173,8 @@ def _store_field(result: Settings, path: str, value: Any) -> bool:
     section, _, name = path.rpartition(".")
     component = KUBELET if section == KUBELET_ARGS else section.removesuffix(".extraArgs")
     is_flag = component != section and component in (*COMPONENTS, KUBELET)
-    if path in VALUES:
-        result.values[VALUES[path]] = _as_strings(path, value)[-1]
+    if path in VALUE_KEYS:
+        result.values[VALUE_KEYS[path]] = _as_strings(path, value)[-1]
     elif path == f"{KUBELET_ARGS}.node-labels":
         result.labels.update(parse_pairs(_as_strings(path, value)))
     elif path == "nodeRegistration.taints":
@@ -188,7 +188,9 @@ def _store_field(result: Settings, path: str, value: Any) -> bool:
     elif path == "apiServer.certSANs":
         result.cert_sans = _as_strings(path, _require_list(path, value))
     elif section in COMPONENTS and name == "extraVolumes":
-        result.volumes[section] = dict(_volume(path, item) for item in _require_list(path, value))
+        result.volumes[section] = dict(
+            _parse_volume(path, item) for item in _require_list(path, value)
+        )
     else:
         return False
     return True
@@ -202,7 +204,9 @@ def _leaves(tree: Any, path: str) -> Iterator[tuple[str, Any]]:
     if isinstance(tree, dict):
         for key, value in tree.items():
             yield from _leaves(value, f"{path}.{key}" if path else str(key))
-    elif tree is not None and (tree != [] or path == "nodeRegistration.taints"):
+        return
+    is_unset = tree is None or (tree == [] and path != "nodeRegistration.taints")
+    if not is_unset:
         yield path, tree
 
 
@@ -230,15 +234,15 @@ def parse_pairs(values: list[str], separator: str = "=") -> dict[str, str]:
 def taint(path: str, tree: Any) -> str:
     """Return a taint as KEY[=VALUE]:EFFECT. Raises ValueError."""
     match tree:
-        case {"key": str(key), "effect": effect} if effect in EFFECTS:
+        case {"key": str(key), "effect": effect} if effect in TAINT_EFFECTS:
             value = _as_strings(path, tree.get("value") or "")[-1]
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"{path}: {key}={value}: {'; '.join(problems)}")
             return f"{key}={value}:{effect}" if value else f"{key}:{effect}"
-    raise ValueError(f"{path}: each item must have a key and an effect: {', '.join(EFFECTS)}")
+    raise ValueError(f"{path}: each item must have a key and an effect: {', '.join(TAINT_EFFECTS)}")
 
 
-def _volume(path: str, volume: Any) -> tuple[str, str]:
+def _parse_volume(path: str, volume: Any) -> tuple[str, str]:
     match volume:
         case {"mountPath": str(mount_path), "hostPath": str(node_path)}:
             return mount_path, node_path

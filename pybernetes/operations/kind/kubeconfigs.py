@@ -21,14 +21,14 @@ LOCK_WAIT_S = 10.0
 LOCK_POLL_S = 0.02
 
 
-def paths(explicit: str) -> list[Path]:
+def paths(flag_value: str) -> list[Path]:
     """Return the files that kubectl reads: the flag, else $KUBECONFIG, else ~/.kube/config."""
-    return [Path(explicit)] if explicit else default_paths()
+    return [Path(flag_value)] if flag_value else default_paths()
 
 
-def target(explicit: str) -> Path:
+def target(flag_value: str) -> Path:
     """Return the file for new entries: the first that exists, else the last."""
-    files = paths(explicit)
+    files = paths(flag_value)
     return next((file for file in files if file.exists()), files[-1])
 
 
@@ -38,20 +38,22 @@ def with_cluster(tree: Json, added: Json) -> Json:
     `added` is a kubeconfig whose cluster, user and context all have the same name.
     """
     name = added["current-context"]
-    rest = without_cluster(tree, name)
-    sections = {section: [*(rest.get(section) or ()), *added[section]] for section in SECTIONS}
-    return {**added, **rest, **sections, "current-context": name}
+    remaining = without_cluster(tree, name)
+    sections = {section: [*(remaining.get(section) or ()), *added[section]] for section in SECTIONS}
+    return {**added, **remaining, **sections, "current-context": name}
 
 
 def without_cluster(tree: Json, name: str) -> Json:
     """Return a kubeconfig without the cluster, user and context of a name."""
-    rest = dict(tree)
+    remaining = dict(tree)
     for section in SECTIONS:
-        if rest.get(section):
-            rest[section] = [entry for entry in rest[section] if entry.get("name") != name]
-    if rest.get("current-context") == name:
-        del rest["current-context"]
-    return rest
+        if remaining.get(section):
+            remaining[section] = [
+                entry for entry in remaining[section] if entry.get("name") != name
+            ]
+    if remaining.get("current-context") == name:
+        del remaining["current-context"]
+    return remaining
 
 
 def add(path: Path, added: Json) -> None:
@@ -92,13 +94,13 @@ def read(path: Path) -> Json:
 
 def _write(path: Path, tree: Json) -> None:
     """Replace a file, keeping its mode, its owner and a symbolic link to it."""
-    real = Path(os.path.realpath(path))
-    before = real.stat() if real.exists() else None
-    replace_file(real, _encode(tree))
-    if before is not None:
-        real.chmod(stat.S_IMODE(before.st_mode))
+    real_path = Path(os.path.realpath(path))
+    old_stat = real_path.stat() if real_path.exists() else None
+    replace_file(real_path, _encode(tree))
+    if old_stat is not None:
+        real_path.chmod(stat.S_IMODE(old_stat.st_mode))
         if os.geteuid() == 0:  # with sudo
-            os.chown(real, before.st_uid, before.st_gid)
+            os.chown(real_path, old_stat.st_uid, old_stat.st_gid)
 
 
 def _encode(tree: Json) -> bytes:

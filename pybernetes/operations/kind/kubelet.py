@@ -22,7 +22,7 @@ from pybernetes.services.nodeagent.node.settings import LOCAL
 from . import kubeadm
 from .components import Warn, host_path
 
-RENAMED = {
+RENAMED_FLAGS = {
     "pod-max-pids": "podPidsLimit",
     "pod-manifest-path": "staticPodPath",
     "image-gc-high-threshold": "imageGCHighThresholdPercent",
@@ -30,9 +30,9 @@ RENAMED = {
     "minimum-image-ttl-duration": "imageMinimumGCAge",
 }
 """The flags whose field is not their name in camel case."""
-FIXED = ("cgroupRoot", "registerNode")
+FIXED_FIELDS = ("cgroupRoot", "registerNode")
 """The fields that the cluster sets itself, and that a patch cannot change."""
-PATHS = ("staticPodPath", "resolvConf")
+PATH_FIELDS = ("staticPodPath", "resolvConf")
 """The fields with a path on the node, which must be translated to the host."""
 DEFAULTS: dict[str, Any] = {
     "apiVersion": API_VERSION,
@@ -43,9 +43,9 @@ DEFAULTS: dict[str, Any] = {
 }
 """The settings of a node without a config file (`LOCAL`) that are not Kubernetes' defaults."""
 
-_TYPES = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
+_TYPE_BY_FIELD = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 """The type of each supported field, by its name in the file, such as `maxPods`."""
-_BY_FLAG = {name.lower(): name for name in _TYPES}
+_FIELD_BY_FLAG = {name.lower(): name for name in _TYPE_BY_FIELD}
 """The field for a flag without its dashes: `maxPods` for `--max-pods`."""
 
 
@@ -58,34 +58,45 @@ def configuration(
     `mounts` are the node's `extraMounts`, which tell where its paths are on the host.
     """
     # Each item is the setting's name in warnings, the name of its field, and its value.
-    requested = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
+    requested = [
+        (f"{KIND}.{field_name}", field_name, value)
+        for field_name, value in settings.kubelet.items()
+    ]
     for flag, values in settings.arguments.get(KIND, {}).items():
-        name = RENAMED.get(flag) or _BY_FLAG.get(flag.replace("-", ""), "")
-        requested.append((f"{kubeadm.KUBELET_ARGS}.{flag}", name, _flag_value(name, values)))
+        field_name = RENAMED_FLAGS.get(flag) or _FIELD_BY_FLAG.get(flag.replace("-", ""), "")
+        requested.append(
+            (f"{kubeadm.KUBELET_ARGS}.{flag}", field_name, _flag_value(field_name, values))
+        )
     fields: dict[str, Any] = {}
-    for subject, name, value in requested:
-        if name not in _TYPES or name in FIXED:
-            reason = "the cluster sets it" if name in FIXED else "the cluster has no such setting"
+    for subject, field_name, value in requested:
+        if field_name not in _TYPE_BY_FIELD or field_name in FIXED_FIELDS:
+            reason = (
+                "the cluster sets it"
+                if field_name in FIXED_FIELDS
+                else "the cluster has no such setting"
+            )
             warn(f"{subject} is ignored: {reason}")
-        elif name not in PATHS:
-            fields[name] = value
+        elif field_name not in PATH_FIELDS:
+            fields[field_name] = value
         elif path := host_path(subject, str(value), volumes=(), mounts=mounts, warn=warn):
-            fields[name] = path
+            fields[field_name] = path
     settings_of({**DEFAULTS, **fields})  # only to validate them
     return fields
 
 
-def _flag_value(name: str, values: list[str]) -> Any:
-    """Convert a flag's values to the type of the field `name`. An invalid value stays a string."""
-    hint = _TYPES.get(name)
+def _flag_value(field_name: str, values: list[str]) -> Any:
+    """Convert a flag's values to the type of its field. An invalid value stays a string."""
+    hint = _TYPE_BY_FIELD.get(field_name)
     # Collect the outer type and its first argument, without their parameters. The set then contains
     # `int` for `int | None`, and `Mapping` for `Mapping[str, str]`.
     types = {get_origin(part) or part for part in (hint, *get_args(hint)[:1])}
-    if name == "registerWithTaints":
+    if field_name == "registerWithTaints":
         return list(registration.taints(filter(None, ",".join(values).split(","))))
     if Mapping in types:
         # Eviction thresholds are written as `memory.available<100Mi`, other maps as `a=1,b=2`.
-        return kubeadm.parse_pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
+        return kubeadm.parse_pairs(
+            values, "<" if field_name in ("evictionHard", "evictionSoft") else "="
+        )
     if tuple in types:
         # The items of a list such as `a,b` parse as keys without values.
         return list(kubeadm.parse_pairs(values))

@@ -97,20 +97,24 @@ def status_of(
 
     `exit_code` is that of the process's last exit. Timestamps change only on transitions.
     """
-    ready = str(process["state"] == "ready")
+    ready_status = str(process["state"] == "ready")
     statuses = {
         "Initialized": "True",
-        "Ready": ready,
-        "ContainersReady": ready,
+        "Ready": ready_status,
+        "ContainersReady": ready_status,
         "PodScheduled": "True",
     }
-    since = {(old.type, old.status): old.last_transition_time for old in pod.status.conditions}
+    transition_times = {
+        (old.type, old.status): old.last_transition_time for old in pod.status.conditions
+    }
     return PodStatus(
         observed_generation=pod.status.observed_generation,
         phase="Running",
         conditions=tuple(
             PodCondition(
-                type=kind, status=status, last_transition_time=since.get((kind, status)) or now
+                type=kind,
+                status=status,
+                last_transition_time=transition_times.get((kind, status)) or now,
             )
             for kind, status in statuses.items()
         ),
@@ -131,16 +135,16 @@ def _container_status(
     pid = process["pid"]
     detail = process["detail"]
     container_id = f"process://{pid}" if pid else ""
-    before = next(iter(pod.status.container_statuses), ContainerStatus())
+    previous = next(iter(pod.status.container_statuses), ContainerStatus())
     if not pid:
         state = ContainerState(
             waiting=ContainerStateWaiting(reason="CrashLoopBackOff", message=detail)
         )
-    elif before.container_id == container_id:
-        state = before.state
+    elif previous.container_id == container_id:
+        state = previous.state
     else:
         state = ContainerState(running=ContainerStateRunning(started_at=now))
-    ended = ContainerStateTerminated(
+    last_termination = ContainerStateTerminated(
         exit_code=_container_exit_code(exit_code), reason="Error", message=detail
     )
     return ContainerStatus(
@@ -148,7 +152,7 @@ def _container_status(
         image=container.image,
         container_id=container_id,
         state=state,
-        last_state=ContainerState(terminated=ended if detail else None),
+        last_state=ContainerState(terminated=last_termination if detail else None),
         ready=process["state"] == "ready",
         started=bool(pid),
         restart_count=process["restarts"],

@@ -50,20 +50,20 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
     spec = load(Path.cwd())
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
-    (node,) = (node for node in spec.kind_nodes if node["name"] == config.node_name)
-    if node.get("kubelet"):
-        config = _with_configuration(config, node["kubelet"])
-    mirror_hosts, insecure = node.get("registries", ((), ()))
+    (node_settings,) = (node for node in spec.kind_nodes if node["name"] == config.node_name)
+    if node_settings.get("kubelet"):
+        config = _with_configuration(config, node_settings["kubelet"])
+    registry_mirrors, insecure_registries = node_settings.get("registries", ((), ()))
     config = replace(
         config,
-        registry_mirrors=(*config.registry_mirrors, *mirror_hosts),
-        insecure_registries=(*config.insecure_registries, *insecure),
-        register_with_taints=(*config.register_with_taints, *node["taints"]),
-        extra_mounts=(*config.extra_mounts, *node.get("mounts", ())),
+        registry_mirrors=(*config.registry_mirrors, *registry_mirrors),
+        insecure_registries=(*config.insecure_registries, *insecure_registries),
+        register_with_taints=(*config.register_with_taints, *node_settings["taints"]),
+        extra_mounts=(*config.extra_mounts, *node_settings.get("mounts", ())),
         # A node that an earlier release created has no "mounts" key, and shares the host's paths.
-        private_host_paths="mounts" in node,
+        private_host_paths="mounts" in node_settings,
     )
-    return await start(config, tasks, resources, KindNode(spec, node, config.node_ip))
+    return await start(config, tasks, resources, KindNode(spec, node_settings, config.node_ip))
 
 
 def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
@@ -80,73 +80,73 @@ def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
 class KindNode:
     """Extends a node agent with kind's port mappings, and with mirror pods for our services.
 
-    `node` holds this node's settings, which were stored when the cluster was created. The agent
+    `node_settings` were stored when the cluster was created. The agent
     forwards the ports in `host_ports`, runs `run`, and serves `kubectl logs` by `find` and `logs`.
     """
 
-    def __init__(self, spec: ClusterSpec, node: dict[str, Any], node_ip: str) -> None:
+    def __init__(self, spec: ClusterSpec, node_settings: dict[str, Any], node_ip: str) -> None:
         self._spec = spec
         self._node_ip = node_ip
         # Each port mapping is requested like a pod's hostPort. No such pod exists, so it has no
         # UID.
         self.host_ports = [
             Claim(
-                pod=f"kube-system/{node['name']}",
+                pod=f"kube-system/{node_settings['name']}",
                 uid="",
                 port=port,
                 to=f"{node_ip}:{node_port}",
                 address=address,
                 protocol=protocol,
             )
-            for address, port, node_port, protocol in node["port_mappings"]
+            for address, port, node_port, protocol in node_settings["port_mappings"]
         ]
         # A cluster that an earlier release created lacks an addon's namespace, so it shows no
         # mirror pods for addons.
-        components = COMPONENTS + ADDONS if node.get("addons") else COMPONENTS
-        has_mirror_pods = node["mirrors"]
-        self._pods = [
-            (process.name, pod_of(component, process, node["name"]))
+        components = COMPONENTS + ADDONS if node_settings.get("addons") else COMPONENTS
+        has_mirror_pods = node_settings["mirrors"]
+        self._mirror_pods = [
+            (process.name, pod_of(component, process, node_settings["name"]))
             for process in processes(spec)
             for component in components
             if has_mirror_pods and component.process == process.name
         ]
         """The mirror pods, each with the name of its process."""
-        self._processes: dict[str, Any] = {}
+        self._process_statuses: dict[str, Any] = {}
         """The supervisor's latest status of each process, by name."""
         self._exit_codes: dict[str, int | None] = {}
         self._changed = asyncio.Event()
 
     def find(self, namespace: str, name: str) -> Pod | None:
         """Return the mirror pod of this name; None if the name belongs to no service."""
-        for _, pod in self._pods:
+        for _, pod in self._mirror_pods:
             if pod.metadata.name == name and pod.metadata.namespace == namespace:
                 return pod
         return None
 
     def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
         """Yield the log of a service."""
-        (process,) = (name for name, candidate in self._pods if candidate is pod)
+        (process,) = (name for name, candidate in self._mirror_pods if candidate is pod)
         return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)
 
-    async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
+    async def run(self, pod_cache: Informer[Pod], reporter: MirrorReporter) -> None:
         """Keep the mirror pods in sync with the supervisor's status."""
-        if not self._pods:
+        if not self._mirror_pods:
             return
-        await pods.synced.wait()
-        pods.add_handler(self._on_pod)
+        await pod_cache.synced.wait()
+        pod_cache.add_handler(self._on_pod)
         async with TaskGroup() as tasks:
             tasks.create_task(self._follow_supervisor())
-            delay_s: float | None = None  # None waits for a change without a timeout
+            retry_delay_s: float | None = None  # None waits for a change without a timeout
             while True:
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(delay_s):
+                    async with asyncio.timeout(retry_delay_s):
                         await self._changed.wait()
                 self._changed.clear()
-                is_current = await self._sync(pods, reporter)
+                is_current = await self._sync(pod_cache, reporter)
                 if is_current:
-                    delay_s = None
+                    retry_delay_s = None
                 else:  # check again later, in case a write has failed
-                    delay_s = min(2 * (delay_s or 0) + RETRY_FIRST_S, RETRY_MAX_S)
+                    retry_delay_s = min(2 * (retry_delay_s or 0) + RETRY_FIRST_S, RETRY_MAX_S)
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
         pod = new or old
@@ -165,27 +165,35 @@ class KindNode:
             with closing(writer):
                 async for line in reader:
                     status = orjson.loads(line)
-                    self._processes = {process["name"]: process for process in status["processes"]}
+                    self._process_statuses = {
+                        process["name"]: process for process in status["processes"]
+                    }
                     self._exit_codes = status.get("exit_codes", {})  # an older supervisor has none
                     self._changed.set()
 
-    async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
+    async def _sync(self, pod_cache: Informer[Pod], reporter: MirrorReporter) -> bool:
         """Write each status that differs; return whether all were current."""
-        if not self._processes:  # the supervisor has not reported yet
+        if not self._process_statuses:  # the supervisor has not reported yet
             return True
         is_current = True
         now = SystemClock().now().replace(microsecond=0)
-        for name, pod in self._pods:
-            cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
+        for process_name, template in self._mirror_pods:
+            cached_pod = pod_cache.get(template.metadata.namespace, template.metadata.name)
             mirror = (
-                cached_pod if cached_pod is not None and is_mirror_of(cached_pod, pod) else None
+                cached_pod
+                if cached_pod is not None and is_mirror_of(cached_pod, template)
+                else None
             )
             desired_status = status_of(
-                mirror or pod, self._processes[name], self._exit_codes.get(name), self._node_ip, now
+                mirror or template,
+                self._process_statuses[process_name],
+                self._exit_codes.get(process_name),
+                self._node_ip,
+                now,
             )
             # The patch is None if the status is current. Writing also creates a missing mirror
             # pod.
             if mirror is None or status_patch(mirror, desired_status):
                 is_current = False
-                await reporter.write_status(pod, desired_status)
+                await reporter.write_status(template, desired_status)
         return is_current

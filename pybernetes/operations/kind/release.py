@@ -54,8 +54,8 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     """
     images = {"--image": image} if image else _node_images(cluster)
     # The config's kubeadmConfigPatches may set a kubernetesVersion, such as "v1.33.1".
-    kubeadm = config.kubeadm_settings(cluster, config.api_server_node(cluster))
-    patch_version = kubeadm.values.get("version")
+    kubeadm_settings = config.kubeadm_settings(cluster, config.api_server_node(cluster))
+    patch_version = kubeadm_settings.values.get("version")
     patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # parse it as an image's tag
     image_minors = map(_minor_in_tag, images.values())
     tagged_minor = next((minor for minor in image_minors if minor is not None), None)
@@ -73,19 +73,21 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
             warnings.append(default.warning)
     # The version is chosen. Warn about each setting that does not have its full effect.
     unmet = {}
-    for field, name in images.items():
-        subject = f"{field} {name}"
-        named_minor = _minor_in_tag(name)
+    for field, image_name in images.items():
+        subject = f"{field} {image_name}"
+        named_minor = _minor_in_tag(image_name)
         if named_minor is None and set_by:
             warnings.append(f"{subject} names no version: {set_by} chooses Kubernetes 1.{minor}")
         elif named_minor != minor:
-            unmet[subject] = _mismatch(subject, named_minor, minor)
-        elif not _KIND_IMAGE.match(name):
+            unmet[subject] = _mismatch_warning(subject, named_minor, minor)
+        elif not _KIND_IMAGE.match(image_name):
             warnings.append(
                 f"{subject} only chooses the Kubernetes version: nodes do not run in an image"
             )
     if patch_version and patched_minor != minor:
-        warnings.append(_mismatch(f"kubernetesVersion {patch_version}", patched_minor, minor))
+        warnings.append(
+            _mismatch_warning(f"kubernetesVersion {patch_version}", patched_minor, minor)
+        )
     gates, gate_warnings = _settable_gates(cluster, minor)
     return Choice(
         version=releases.Release(minor).name,
@@ -106,11 +108,9 @@ def _node_images(cluster: config.Cluster) -> dict[str, str]:
 def minor_of(image: str) -> int | None:
     """Return the version in an image's tag, if it can be emulated."""
     named_minor = _minor_in_tag(image)
-    return (
-        named_minor
-        if named_minor is not None and named_minor == _nearest_supported(named_minor)
-        else None
-    )
+    if named_minor is None or named_minor != _nearest_supported(named_minor):
+        return None
+    return named_minor
 
 
 def _minor_in_tag(image: str) -> int | None:
@@ -124,7 +124,7 @@ def _nearest_supported(minor: int) -> int:
     return nearest_minor
 
 
-def _mismatch(subject: str, named_minor: int | None, minor: int) -> str:
+def _mismatch_warning(subject: str, named_minor: int | None, minor: int) -> str:
     """Return the warning for a setting that does not name the cluster's version."""
     if named_minor is None:
         return (

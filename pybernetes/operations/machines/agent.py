@@ -66,12 +66,12 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     service = Service()
     has_reported = asyncio.Event()
     # Holds the timeout around the current Sync call, and is empty between calls.
-    polls: set[asyncio.Timeout] = set()
+    poll_timeouts: set[asyncio.Timeout] = set()
 
     def report_now() -> None:
         """Interrupt the current long poll, so that a new report is sent."""
-        while polls:
-            polls.pop().reschedule(asyncio.get_running_loop().time())
+        while poll_timeouts:
+            poll_timeouts.pop().reschedule(asyncio.get_running_loop().time())
 
     if not spec.worker:
         from . import fencing, server
@@ -85,17 +85,17 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     client = await resources.enter_async_context(
         calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
     )
-    tasks.create_task(_sync(spec, client, polls, has_reported), name="sync")
+    tasks.create_task(_sync(spec, client, poll_timeouts, has_reported), name="sync")
     return service
 
 
 async def _sync(
     spec: ClusterSpec,
     client: calls.Client,
-    polls: set[asyncio.Timeout],
+    poll_timeouts: set[asyncio.Timeout],
     has_reported: asyncio.Event,
 ) -> None:
-    """Long-poll the control plane; expiring a timeout in `polls` triggers an immediate report."""
+    """Long-poll the control plane; expiring one of `poll_timeouts` triggers a report at once."""
     servers: list[pb.Server] = []  # unknown, so the first call returns at once
     wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
     while True:
@@ -108,12 +108,12 @@ async def _sync(
                 wait_seconds=wait_s,
                 epoch=spec.epoch,
             )
-            async with asyncio.timeout(None) as poll:
-                polls.add(poll)
+            async with asyncio.timeout(None) as poll_timeout:
+                poll_timeouts.add(poll_timeout)
                 try:
                     reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
                 finally:
-                    polls.discard(poll)
+                    poll_timeouts.discard(poll_timeout)
             if reply.removed:
                 log.error("this machine was removed from the cluster; stopping it and its pods")
                 return local.stop_removed(spec)
@@ -138,8 +138,8 @@ def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
     """
     log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
     pids = run_dir.running_pids(spec.run)
-    services = [pid for name, pid in pids.items() if name.startswith(("node-", "proxy"))]
-    run_dir.end(services, grace_s=0)
+    service_pids = [pid for name, pid in pids.items() if name.startswith(("node-", "proxy"))]
+    run_dir.end(service_pids, grace_s=0)
     # Forget the state of the latest key rotation: the backup may be from an earlier phase of it.
     (spec.pki / ROTATION).unlink(missing_ok=True)
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)

@@ -55,7 +55,7 @@ class Client:
         The server may take `wait_s` longer than usual. Raises ApiError.
         """
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + retry_s
+        deadline_s = loop.time() + retry_s
         delay_s = RETRY_FIRST_S
         while True:
             try:
@@ -65,7 +65,7 @@ class Client:
                 if not isinstance(error, Unavailable | Timeout):
                     raise error from None
                 fail_over(self._channel)
-                if loop.time() + delay_s > until_s:
+                if loop.time() + delay_s > deadline_s:
                     raise error from None
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, RETRY_MAX_S)
@@ -134,8 +134,8 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
     Raises OSError.
     """
     names = (name for name in request.certificates if name in reply.certificates)
-    # False sorts before True, so the CA comes first and the rotation file last.
-    for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
+    write_order = {CA: -1, plan.ROTATION: 1}  # the certificates come in between
+    for name in sorted(names, key=lambda name: write_order.get(name, 0)):
         path = spec.pki / name
         content = reply.certificates[name]
         if name == plan.ROTATION:

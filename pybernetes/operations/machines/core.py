@@ -121,7 +121,8 @@ def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
     address is then removed, other control-plane machines must rejoin, and other workers stay.
     """
     is_recorded = id in machines and machines[id].epoch >= local_machine.epoch
-    if is_recorded or any(machine.epoch > local_machine.epoch for machine in machines.values()):
+    is_outdated = any(machine.epoch > local_machine.epoch for machine in machines.values())
+    if is_recorded or is_outdated:
         return {}
     changes = {id: local_machine}
     for other_id, machine in present(machines).items():
@@ -129,11 +130,13 @@ def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
             continue
         is_same_address = machine.report.address == local_machine.report.address
         must_be_fenced = machine.is_control_plane and not is_same_address
-        unfenced = f"{machine.report.address}:{machine.report.port}" if must_be_fenced else ""
+        address_to_fence = (
+            f"{machine.report.address}:{machine.report.port}" if must_be_fenced else ""
+        )
         if is_same_address or machine.name == local_machine.name:
-            changes[other_id] = Machine(name=machine.name, state=REMOVED, unfenced=unfenced)
+            changes[other_id] = Machine(name=machine.name, state=REMOVED, unfenced=address_to_fence)
         elif must_be_fenced:
-            changes[other_id] = replace(machine, state=MUST_REJOIN, unfenced=unfenced)
+            changes[other_id] = replace(machine, state=MUST_REJOIN, unfenced=address_to_fence)
     return changes
 
 
@@ -173,46 +176,48 @@ def admit(
     machines: Machines,
     id: str,
     requested: Machine,
-    nodes: Mapping[str, int],
+    subnet_by_node: Mapping[str, int],
     *,
     is_node: bool = False,
 ) -> Machine:
     """Return the record of a machine that joins, perhaps again. Raises ApiError.
 
-    `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
+    In `subnet_by_node`, 0 stands for a Node that has no subnet in the pod network.
     `is_node` says that the caller has the client certificate of the Node named `requested.name`.
     """
     if problems := machine_name_problems(requested.name):
         raise BadRequest(f"--machine-name: Invalid value: {requested.name!r}: {problems[0]}")
     check_report(requested.report, is_control_plane=requested.is_control_plane)
-    others = [machine for other, machine in present(machines).items() if other != id]
+    others = [machine for other_id, machine in present(machines).items() if other_id != id]
     _require_unique(requested, others)
     if (recorded := machines.get(id)) is not None:
         return _readmit(recorded, requested)
     # If a machine joined after the backup was taken, the restored cluster has no record of it. Its
     # Node may have registered again all the same, and is then no conflict.
-    is_own_node = is_node and nodes.get(requested.name) == requested.subnet
-    if requested.name in nodes and not is_own_node:
+    is_own_node = is_node and subnet_by_node.get(requested.name) == requested.subnet
+    if requested.name in subnet_by_node and not is_own_node:
         raise Conflict(
             f"the cluster already has a Node named {requested.name}; delete it if this machine"
             " replaces it, or use another --machine-name"
         )
-    used_subnets = [subnet for name, subnet in nodes.items() if name != requested.name]
+    used_subnets = [subnet for name, subnet in subnet_by_node.items() if name != requested.name]
     subnet = free_subnet(requested.subnet, others, used_subnets)
     return replace(requested, state=JOINING, subnet=subnet, awaits_node=True)
 
 
-def replaced_by(machines: Machines, requested: Machine, nodes: Container[str]) -> list[str]:
+def replaced_by(machines: Machines, requested: Machine, node_names: Container[str]) -> list[str]:
     """Return the IDs of the machines whose name or address a new one may take.
 
-    Those are the machines whose Nodes have been deleted. `nodes` has the names of all Nodes, and
-    must have been read after `machines`. A worker never replaces a control-plane machine.
+    Those are the machines whose Nodes have been deleted. `node_names` lists all Nodes, and must
+    have been read after `machines`. A worker never replaces a control-plane machine.
     """
     replaced = []
     for id, machine in present(machines).items():
         has_sufficient_role = requested.is_control_plane or not machine.is_control_plane
         is_still_joining = machine.awaits_node or machine.state == JOINING
-        is_gone = not is_still_joining and not any(name in nodes for name in machine.node_names)
+        is_gone = not is_still_joining and not any(
+            name in node_names for name in machine.node_names
+        )
         if _collides(requested, machine) and has_sufficient_role and is_gone:
             replaced.append(id)
     return replaced
@@ -267,7 +272,7 @@ def reported(machines: Machines, id: str, report: Report) -> Changes:
     changed = replace(machine, state=MEMBER, report=report, unfenced="")
     if report.address != machine.report.address:
         _require_unique(
-            changed, (record for other, record in present(machines).items() if other != id)
+            changed, (record for other_id, record in present(machines).items() if other_id != id)
         )
     return {} if changed == machine else {id: changed}
 
@@ -306,10 +311,12 @@ def cancel_leaving(machines: Machines, id: str) -> Changes:
 
 def forget(machines: Machines, id: str, now: str) -> Changes:
     """Return the changes that replace a machine's record with a tombstone."""
-    removed = [
-        other for other, record in machines.items() if record.state == REMOVED and other != id
+    tombstone_ids = [
+        other_id
+        for other_id, record in machines.items()
+        if record.state == REMOVED and other_id != id
     ]
-    removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
+    tombstone_ids.sort(key=lambda other_id: machines[other_id].removed_at, reverse=True)
     machine = machines[id]
     tombstone = Machine(
         name=machine.name,
@@ -318,7 +325,7 @@ def forget(machines: Machines, id: str, now: str) -> Changes:
         epoch=machine.epoch,
         unfenced=machine.unfenced,
     )
-    # Keep REMOVED_MAX tombstones, including the new one. The older ones map to None, which deletes
-    # them.
-    oldest_tombstones = removed[REMOVED_MAX - 1 :]
-    return {**dict.fromkeys(oldest_tombstones), id: tombstone}
+    # Keep REMOVED_MAX tombstones, including the new one.
+    expired_ids = tombstone_ids[REMOVED_MAX - 1 :]
+    deletions = dict.fromkeys(expired_ids)
+    return {**deletions, id: tombstone}

@@ -5,9 +5,8 @@ exchanging their epochs, with each other and with the machines from before a res
 the lower epoch is fenced: it stops its control plane, and keeps its pods and its data until it
 rejoins.
 
-`ClusterSpec` is this machine's configuration, which is saved in cluster.json. The supervisor is the
-process that runs the machine's components; `run_dir.locked_by` returns its PID, or None. A `server`
-is the `host:port` of a machine's gRPC service, which is called Machines.
+`ClusterSpec` is this machine's configuration, which is saved in cluster.json. A `server` is the
+`host:port` of a machine's gRPC service, which is called Machines.
 """
 
 import os
@@ -63,7 +62,7 @@ class Fence:
         """Handle another machine's call. Raises Forbidden."""
         if not holds_keys(context):
             raise Forbidden("only a control-plane machine may call Fence")
-        self._learn(request.epoch, is_removed=request.removed)
+        self._fence_if_outdated(request.epoch, is_removed=request.removed)
         return pb.FenceReply(epoch=self.known)
 
     async def exchange(self, servers: Iterable[str], removed: Iterable[str]) -> set[str]:
@@ -82,7 +81,7 @@ class Fence:
             except (grpc.aio.AioRpcError, OSError) as error:  # normal while a machine is down
                 log.debug("no response", server=server, error=str(error))
                 return
-            self._learn(reply.epoch, is_removed=False)
+            self._fence_if_outdated(reply.epoch, is_removed=False)
             if reply.epoch.number == self._spec.epoch:
                 reached.add(server)
 
@@ -92,7 +91,7 @@ class Fence:
                 tasks.create_task(call(server, is_removed=server in removed_servers))
         return reached
 
-    def _learn(self, epoch: pb.Epoch, *, is_removed: bool) -> None:
+    def _fence_if_outdated(self, epoch: pb.Epoch, *, is_removed: bool) -> None:
         """Fence this machine if another machine's epoch is the highest so far.
 
         If a restored cluster has removed this machine, stop its pods too.
@@ -110,8 +109,8 @@ class Fence:
             save_fence(current, epoch.server, epoch.number)
         except OSError as error:  # a read-only disk must not leave a second cluster running
             log.error("cannot record that; killing the supervisor", error=str(error))
-            if supervisor := run_dir.locked_by(spec.run):
-                run_dir.end([supervisor], grace_s=0)
+            if supervisor_pid := run_dir.locked_by(spec.run):
+                run_dir.end([supervisor_pid], grace_s=0)
         self.known = epoch
         enforce(spec)
 
@@ -137,7 +136,7 @@ def enforce(spec: ClusterSpec) -> None:
 
     Without a supervisor, the processes are killed directly.
     """
-    if supervisor := run_dir.locked_by(spec.run):
-        os.kill(supervisor, signal.SIGUSR1)
+    if supervisor_pid := run_dir.locked_by(spec.run):
+        os.kill(supervisor_pid, signal.SIGUSR1)
     else:
         local.kill_control_plane(spec)

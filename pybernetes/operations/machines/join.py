@@ -73,7 +73,7 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
     """
     target = options.target
     with temporary_directory(prefix="pybernetes-join-") as scratch:
-        ca = spec.pki / calls.CA
+        ca_file = spec.pki / calls.CA
         required_cluster_id = ""
         bundle = b""
         server_time = None
@@ -86,44 +86,47 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
         if server_time and (problem := clock_problem(SystemClock().now(), server_time, target)):
             raise RefusedError(problem)
         if options.token is not None:
-            pinned = _pinned_ca(bundle, options.token, target)
-            if _is_new(spec):  # so that `leave` can undo an interrupted join
-                replace_file(ca, pinned, 0o644)
+            pinned_ca = _pinned_ca(bundle, options.token, target)
+            if _is_first_join(spec):  # so that `leave` can undo an interrupted join
+                replace_file(ca_file, pinned_ca, 0o644)
                 replace_file(local.servers_file(spec), f"{target}\n".encode())
-            elif options.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
+            elif options.token.fingerprint not in token_text.by_fingerprint(ca_file.read_bytes()):
                 # This is another cluster, or its CA was rotated. Its ID tells which.
                 required_cluster_id = spec.cluster_id
-            ca = Path(scratch, calls.CA)
-            ca.write_bytes(pinned)
+            ca_file = Path(scratch, calls.CA)
+            ca_file.write_bytes(pinned_ca)
         try:
-            asyncio.run(
-                _join(spec, options, explicit_fields, _tls(spec, options, ca), required_cluster_id)
-            )
+            tls = _tls_for_join(spec, options, ca_file)
+            asyncio.run(_call_join(spec, options, explicit_fields, tls, required_cluster_id))
         except ApiError as error:
             raise ClusterError(f"{target}: {error.message}") from error
 
 
-def _is_new(spec: ClusterSpec) -> bool:
+def _is_first_join(spec: ClusterSpec) -> bool:
     """Return whether this machine has yet to complete its first join."""
     return (spec.data_dir / local.JOINING).exists()
 
 
-def _tls(spec: ClusterSpec, options: JoinOptions, ca: Path) -> TlsFiles | Path:
+def _tls_for_join(spec: ClusterSpec, options: JoinOptions, ca_file: Path) -> TlsFiles | Path:
     """Return the TLS settings for the call: the CA's path alone, or with a client certificate.
 
     A control-plane machine that rejoins without a token proves its role with its certificate. A
     machine that rejoins with a token proves that it owns its Node, if that certificate is still
     valid.
     """
-    if _is_new(spec):
-        return ca
+    if _is_first_join(spec):
+        return ca_file
     if options.token is None:
-        return ca if spec.worker else fencing.credentials(spec)
+        return ca_file if spec.worker else fencing.credentials(spec)
     node_certificate = spec.pki / "node-1.crt"
     is_valid = not renewal.has_expired(renewal.expiry(spec)) and issuer.is_issued_by(
-        node_certificate, ca
+        node_certificate, ca_file
     )
-    return TlsFiles(ca, node_certificate, node_certificate.with_suffix(".key")) if is_valid else ca
+    return (
+        TlsFiles(ca_file, node_certificate, node_certificate.with_suffix(".key"))
+        if is_valid
+        else ca_file
+    )
 
 
 def clock_problem(now: datetime, server_time: datetime, target: str) -> str:
@@ -173,7 +176,7 @@ def _pinned_ca(bundle: bytes, token: Token, target: str) -> bytes:
     return ca
 
 
-async def _join(
+async def _call_join(
     spec: ClusterSpec,
     options: JoinOptions,
     explicit_fields: frozenset[str],
@@ -184,7 +187,7 @@ async def _join(
 
     If `required_cluster_id` is not empty, a cluster with another ID refuses the join.
     """
-    is_new = _is_new(spec)
+    is_first_join = _is_first_join(spec)
     target = options.target
     request = pb.JoinRequest(
         secret=local.secret(spec),
@@ -192,7 +195,7 @@ async def _join(
         name=spec.machine,
         control_plane=not spec.worker,
         report=calls.report(spec),
-        subnet=0 if is_new else spec.first_subnet,
+        subnet=0 if is_first_join else spec.first_subnet,
         cluster_id=required_cluster_id,
     )
     async with calls.connect(target, tls) as client:
@@ -202,13 +205,14 @@ async def _join(
             raise  # not a RefusedError, since the cluster may have recorded the machine
         except ApiError as error:
             raise RefusedError(f"{target}: {error.message}") from error
-        if not is_new:
-            spec = _leave_epoch(spec, orjson.loads(reply.settings)["epoch"], target)
-        spec = _install(spec, reply, explicit_fields)
+        if not is_first_join:
+            spec = _retire_old_epoch(spec, orjson.loads(reply.settings)["epoch"], target)
+        spec = _install_reply(spec, reply, explicit_fields)
         calls.save_servers(spec, reply.servers)
         if spec.worker:
-            sync = _prepare_first_sync(spec, request)
-            calls.save(spec, sync, await client.call(client.stub.Sync, sync, options.timeout_s))
+            sync_request = _prepare_first_sync(spec, request)
+            sync_reply = await client.call(client.stub.Sync, sync_request, options.timeout_s)
+            calls.save(spec, sync_request, sync_reply)
     save(spec)
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)
 
@@ -230,22 +234,21 @@ def _prepare_first_sync(spec: ClusterSpec, join_request: pb.JoinRequest) -> pb.S
     )
 
 
-def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
+def _retire_old_epoch(spec: ClusterSpec, cluster_epoch: int, target: str) -> ClusterSpec:
     """If the cluster was restored, stop this machine's old control plane and set its data aside.
 
-    `epoch` is the cluster's current one. A machine is *fenced* once it has learnt of a higher epoch
-    than its own: its spec records that epoch and who reported it, and its control plane cannot
-    start.
+    A machine is *fenced* once it has learnt of a higher epoch than its own: its spec records that
+    epoch and who reported it, and its control plane cannot start.
     """
-    if epoch < max(spec.epoch, spec.fenced_epoch):
+    if cluster_epoch < max(spec.epoch, spec.fenced_epoch):
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
-    if epoch == spec.epoch or spec.worker:
+    if cluster_epoch == spec.epoch or spec.worker:
         return spec
     from ..backup import replacing  # loads the store's code, which other joins need not wait for
 
     replacing.stop_control_plane(spec)
     # Save the fence first, so that the old control plane stays off if this join is interrupted.
-    save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
+    save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=cluster_epoch))
     replaced_dir = replacing.new_directory(spec.data_dir)
     # copy rather than move: a retried join needs the keys
     shutil.copytree(spec.pki, replaced_dir / spec.pki.name)
@@ -254,7 +257,7 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 
 
-def _install(
+def _install_reply(
     spec: ClusterSpec, reply: pb.JoinReply, explicit_fields: frozenset[str]
 ) -> ClusterSpec:
     """Write the files in the reply, and return the spec with the cluster's settings."""
@@ -278,7 +281,7 @@ def _install(
         first_subnet=reply.subnet,
         stores=0 if installed.etcd_servers else spec.stores,
     )
-    if _is_new(spec) and reply.transport:  # a server of version 0.4.0 sends none
+    if _is_first_join(spec) and reply.transport:  # a server of version 0.4.0 sends none
         spec = replace(spec, transport=reply.transport)
     if reply.store_peers:
         spec = replace(spec, store_peers=",".join(reply.store_peers))

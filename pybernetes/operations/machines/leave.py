@@ -37,17 +37,18 @@ async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     # cluster was restored or recovered elsewhere, `fenced_by` is the server that has taken over.
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     # A control-plane machine cannot remove itself, so it skips its own server. A worker has none.
-    others = [server for server in servers if spec.worker or server != local.own_server(spec)]
+    other_servers = [
+        server for server in servers if spec.worker or server != local.own_server(spec)
+    ]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
     # If no other server is known, the target is the file that lists the servers, so that a retry
     # can reach a machine that is added meanwhile.
-    target = ",".join(others) or calls.all_servers(spec)
+    target = ",".join(other_servers) or calls.all_servers(spec)
     async with calls.connect(target, spec.pki / calls.CA) as client:
         try:
             await client.call(client.stub.Leave, request, RETRY_S)
-        # the cluster has no record of this machine, so there is nothing to remove
         except Unauthorized:
-            return
+            return  # the cluster has no record of this machine, so there is nothing to remove
 
 
 def delete_credentials(spec: ClusterSpec) -> None:
@@ -77,17 +78,19 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
         raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
     async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
         machines = core.present(await roster.read(client))  # those not yet removed, by ID
-        ids = {machine.name: id for id, machine in machines.items()}
-        if name not in ids:
-            raise ClusterError(f"there is no machine {name!r}; the cluster has {', '.join(ids)}")
+        id_by_name = {machine.name: id for id, machine in machines.items()}
+        if name not in id_by_name:
+            raise ClusterError(
+                f"there is no machine {name!r}; the cluster has {', '.join(id_by_name)}"
+            )
         # Derive the address of the other machine's first node from that machine's subnet.
-        node_ip = replace(spec, first_subnet=machines[ids[name]].subnet).node_ip(1)
+        node_ip = replace(spec, first_subnet=machines[id_by_name[name]].subnet).node_ip(1)
         if not force and await _is_running(client, name, node_ip):
             raise ClusterError(
                 f"{name} is still running; run `pybernetes leave` there. With --force, its pods"
                 " may be started elsewhere before they have stopped"
             )
-        await removal.complete(client, store, ids[name])
+        await removal.complete(client, store, id_by_name[name])
 
 
 async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:

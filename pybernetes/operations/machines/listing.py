@@ -22,7 +22,7 @@ ADVICE = (
     "Start or reconnect it before you stop another control-plane machine; see"
     ' "A machine is down or cut off" in docs/runbook.md.'
 )
-HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE", "LAST BACKUP")
+COLUMNS = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE", "LAST BACKUP")
 
 
 async def observe(spec: ClusterSpec) -> Json:
@@ -65,8 +65,8 @@ async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
 
     others = local.read_servers(local.servers_file(spec))[1:]
     async with TaskGroup() as tasks:
-        attempts = [tasks.create_task(ask(calls.all_servers(spec), 0))]
-        attempts += [tasks.create_task(ask(server, RETRY_S)) for server in others]
+        attempts = [tasks.create_task(ask(calls.all_servers(spec), after_s=0))]
+        attempts += [tasks.create_task(ask(server, after_s=RETRY_S)) for server in others]
         for attempt in asyncio.as_completed(attempts):
             if (reply := await attempt) is not None:
                 for task in attempts:
@@ -122,7 +122,7 @@ def lines(listing: Json) -> Iterator[str]:
         )
         for machine in listing["machines"]
     )
-    yield from table(HEAD, rows)
+    yield from table(COLUMNS, rows)
     yield from _advice(listing)
 
 

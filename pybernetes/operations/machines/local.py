@@ -73,18 +73,18 @@ def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
     # Workers start at different servers, which spreads the load. `first_subnet` serves only as a
     # number that differs between machines.
     ordered = sorted(servers)
-    first = spec.first_subnet % max(1, len(ordered))
-    rotated = ordered[first:] + ordered[:first]
+    start_index = spec.first_subnet % max(1, len(ordered))
+    rotated = ordered[start_index:] + ordered[:start_index]
     own = [(api, service) for api, service in rotated if service == local_server]
     others = [(api, service) for api, service in rotated if service != local_server]
     api_addresses = [api for api, _ in others]
     if not spec.worker:
         api_addresses.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
-    _save(spec.api_servers_file, api_addresses)
-    _save(servers_file(spec), [service for _, service in own + others])
+    _save_addresses(spec.api_servers_file, api_addresses)
+    _save_addresses(servers_file(spec), [service for _, service in own + others])
 
 
-def _save(file: Path, addresses: list[str]) -> None:
+def _save_addresses(file: Path, addresses: list[str]) -> None:
     """Write a list of addresses, unless it is empty or unchanged."""
     content = "".join(f"{address}\n" for address in addresses).encode()
     if addresses and not (file.exists() and file.read_bytes() == content):
@@ -99,9 +99,11 @@ def prepare(spec: ClusterSpec) -> None:
     # This machine's own address comes first, once the cluster lists it as a server.
     other_api_servers = read_servers(spec.api_servers_file)[1:]
     other_machines = read_servers(servers_file(spec))[1:]
-    _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *other_api_servers])
+    _save_addresses(
+        spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *other_api_servers]
+    )
     if not other_machines and not spec.store_peers:
-        _save(servers_file(spec), [own_server(spec)])
+        _save_addresses(servers_file(spec), [own_server(spec)])
 
 
 def require_member(spec: ClusterSpec) -> None:
@@ -149,12 +151,12 @@ def stop_removed(spec: ClusterSpec) -> None:
         os.kill(supervisor_pid, signal.SIGTERM)
 
 
-def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
+def kill_control_plane(spec: ClusterSpec, *extra_prefixes: str) -> None:
     """Kill the control plane of a machine whose supervisor is not running.
 
-    `more` are name prefixes of further processes to kill.
+    Processes whose names start with one of `extra_prefixes` are killed too.
     """
-    prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
+    prefixes = ("store-", "apiserver", "scheduler", "controller", *extra_prefixes)
     pids = run_dir.running_pids(spec.run)
     run_dir.end([pid for name, pid in pids.items() if name.startswith(prefixes)], grace_s=0)
 

@@ -19,8 +19,7 @@ CONNECT_TIMEOUT_S = 2.0
 
 
 def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
-    """Return the other control-plane machines' names, by the address of their Machines gRPC
-    service.
+    """Return the other control-plane machines' names, by the address of their Machines service.
 
     Each roster holds records of the cluster's machines. Removed machines are skipped.
     """

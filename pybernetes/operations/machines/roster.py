@@ -72,13 +72,13 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
     while True:
         secret = await _get(client)
         machines = decode(secret)
-        changes = {id: new for id, new in decide(machines).items() if new != machines.get(id)}
+        changes = {
+            id: record for id, record in decide(machines).items() if record != machines.get(id)
+        }
         if not changes:
             return machines
         # In a merge patch, None deletes the key.
-        data = {
-            id: new and b64encode(msgspec.json.encode(new)).decode() for id, new in changes.items()
-        }
+        data = {id: None if record is None else _encode(record) for id, record in changes.items()}
         try:
             if secret is None:
                 tree = {"metadata": {"name": NAME}, "type": TYPE, "data": data}
@@ -90,6 +90,10 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
             return decode(await client.patch(Secret, NAME, patch, NAMESPACE))
         except (AlreadyExists, Conflict):  # another writer came first, so decide again
             continue
+
+
+def _encode(record: Machine) -> str:
+    return b64encode(msgspec.json.encode(record)).decode()
 
 
 async def _get(client: ObjectsClient) -> Secret | None:

@@ -82,12 +82,12 @@ async def start(
         await has_reported.wait()
         rpc.set_serving(True)
 
-    def keys_installed() -> None:
+    def on_keys_installed() -> None:
         servicer.wake()  # other machines' long polls then check for changes
         report_now()
 
     tasks.create_task(become_ready(), name="register")
-    tasks.create_task(follower.follow(spec, client, keys_installed), name="rotation")
+    tasks.create_task(follower.follow(spec, client, on_keys_installed), name="rotation")
     return shutdown_handle
 
 
@@ -142,16 +142,17 @@ async def _listen(
 async def _label_node(client: ObjectsClient, name: str) -> None:
     """Keep the role label on this machine's Node; a node may not set that label itself."""
     nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
-    role = well_known.CONTROL_PLANE_ROLE
+    role_label = well_known.CONTROL_PLANE_ROLE
     changed = asyncio.Event()
     nodes.add_handler(lambda _old, _new: changed.set())
     async with TaskGroup() as tasks:
         tasks.create_task(nodes.run())
-        while await changed.wait():
+        while True:
+            await changed.wait()
             changed.clear()
-            if any(role not in node.metadata.labels for node in nodes.list()):
+            if any(role_label not in node.metadata.labels for node in nodes.list()):
                 try:
-                    await client.patch(Node, name, {"metadata": {"labels": {role: ""}}})
+                    await client.patch(Node, name, {"metadata": {"labels": {role_label: ""}}})
                 except ApiError as error:
                     log.warning("cannot label the Node", error=error.message)
                     await asyncio.sleep(RETRY_MAX_S)

@@ -63,15 +63,15 @@ class Service(MachinesServicer):
         """The informer `records` must watch the roster's Secret."""
         self._spec = spec
         self._client = client
-        self._store = store
+        self._store_members = store
         self._cached_roster: Machines = {}
         """The roster, which may be stale."""
-        self._servers: list[pb.Server] = []
+        self._cached_servers: list[pb.Server] = []
         self._changed = asyncio.Event()
         """Set and then replaced by `wake`. A waiter that holds the old event misses no change."""
         self._is_registered = False
         self._fence = fencing.Fence(spec)
-        records.add_handler(lambda _old, new: self._update(roster.decode(new)))
+        records.add_handler(lambda _old, new: self._on_roster(roster.decode(new)))
 
     async def register(self) -> None:
         """Add this machine to the roster if necessary, and start to accept calls.
@@ -89,8 +89,8 @@ class Service(MachinesServicer):
             report=_decode_report(calls.report(spec)),
             epoch=spec.epoch,
         )
-        if self._store is not None:
-            await self._store.advertise(local_machine.peer)
+        if self._store_members is not None:
+            await self._store_members.advertise(local_machine.peer)
         old_roster = await roster.read(self._client)
         for other_id, new_record in core.register(old_roster, machine_id, local_machine).items():
             if new_record is not None and new_record.state == core.REMOVED:
@@ -112,20 +112,19 @@ class Service(MachinesServicer):
             unfenced_machines = [
                 machine for machine in self._cached_roster.values() if machine.unfenced
             ]
-            servers = [
+            addresses = [
                 machine.unfenced for machine in unfenced_machines if machine.state != core.REMOVED
             ]
-            servers += local.read_servers(local.servers_file(self._spec))
+            addresses += local.read_servers(local.servers_file(self._spec))
             # `server.machines` is the address of that server's Machines service.
-            servers += [server.machines for server in self._servers]
-            removed_servers = {machine.unfenced for machine in unfenced_machines}.difference(
-                servers
+            addresses += [server.machines for server in self._cached_servers]
+            removed_addresses = {machine.unfenced for machine in unfenced_machines}.difference(
+                addresses
             )
-            # `reached` has the addresses that acknowledged our epoch.
-            reached = await self._fence.exchange(servers, removed_servers)
-            if core.fenced(self._cached_roster, reached):
+            acknowledged = await self._fence.exchange(addresses, removed_addresses)
+            if core.fenced(self._cached_roster, acknowledged):
                 try:
-                    await roster.change(self._client, partial(core.fenced, reached=reached))
+                    await roster.change(self._client, partial(core.fenced, reached=acknowledged))
                 except ApiError as error:
                     log.warning("cannot record who was fenced", error=error.message)
             with suppress(TimeoutError):
@@ -176,18 +175,18 @@ class Service(MachinesServicer):
         self._changed.set()
         self._changed = asyncio.Event()
 
-    def _update(self, machines: Machines) -> None:
+    def _on_roster(self, machines: Machines) -> None:
         """Cache a new roster. Wake the waiters if a server or a machine's state has changed."""
 
         def states(records: Machines) -> dict[str, str]:
             return {machine_id: machine.state for machine_id, machine in records.items()}
 
-        old_servers = self._servers
+        old_servers = self._cached_servers
         old_states = states(self._cached_roster)
-        self._servers = self._servers_of(machines)
+        self._cached_servers = self._servers_of(machines)
         self._cached_roster = machines
         roster.save_copy(self._spec, machines)
-        if self._servers != old_servers or states(machines) != old_states:
+        if self._cached_servers != old_servers or states(machines) != old_states:
             self.wake()
 
     async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
@@ -205,7 +204,7 @@ class Service(MachinesServicer):
             state=core.JOINING,
             is_control_plane=request.control_plane,
             subnet=request.subnet,
-            report=report if self._store else msgspec.structs.replace(report, peer_port=0),
+            report=report if self._store_members else msgspec.structs.replace(report, peer_port=0),
             epoch=spec.epoch,
         )
         node_identity = Identity(f"system:node:{requested.name}", ("system:nodes",))
@@ -226,8 +225,8 @@ class Service(MachinesServicer):
             settings = shared.settings
             reply.environment.update(shared.environment)
             reply.files.update(shared.files)
-        if self._store is not None and machine.peer and machine.state == core.JOINING:
-            reply.store_peers.extend(await self._store.add_learner(machine.peer))
+        if self._store_members is not None and machine.peer and machine.state == core.JOINING:
+            reply.store_peers.extend(await self._store_members.add_learner(machine.peer))
         reply.settings = orjson.dumps(settings)
         return reply
 
@@ -260,34 +259,41 @@ class Service(MachinesServicer):
             node.metadata.name: _subnet_number(spec, node.spec.pod_cidr) for node in node_list.items
         }
 
-        def admit(current: Machines) -> core.Changes:
+        def admission_changes(current: Machines) -> core.Changes:
             return {
                 machine_id: core.admit(
                     current, machine_id, requested, subnet_by_node, is_node=is_node
                 )
             }
 
-        if machine_id not in old_roster and (
-            replaced := core.replaced_by(old_roster, requested, subnet_by_node)
-        ):
+        is_new = machine_id not in old_roster
+        replaced_ids = core.replaced_by(old_roster, requested, subnet_by_node) if is_new else []
+        if replaced_ids:
             # Try the admission first: a join that is refused for another reason must remove
             # nothing.
-            admit(
-                {other: machine for other, machine in old_roster.items() if other not in replaced}
+            admission_changes(
+                {
+                    other_id: machine
+                    for other_id, machine in old_roster.items()
+                    if other_id not in replaced_ids
+                }
             )
-            for other in replaced:
-                log.info("removing a machine whose Node was deleted", name=old_roster[other].name)
-                await removal.complete(client, self._store, other)
-        return await roster.change(client, admit)
+            for other_id in replaced_ids:
+                log.info(
+                    "removing a machine whose Node was deleted", name=old_roster[other_id].name
+                )
+                await removal.complete(client, self._store_members, other_id)
+        return await roster.change(client, admission_changes)
 
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
         """Record a report, and wait until there is an update for the machine."""
         machine_id, machines = await self._authenticate(request.secret)
-        self._check_epoch(machines[machine_id], request.epoch)
+        caller = machines[machine_id]
+        self._check_epoch(caller, request.epoch)
         report = _decode_report(request.report)
-        core.check_report(report, is_control_plane=machines[machine_id].is_control_plane)
-        if machines[machine_id].state == core.JOINING and self._store and machines[machine_id].peer:
-            await self._store.promote(machines[machine_id].peer)
+        core.check_report(report, is_control_plane=caller.is_control_plane)
+        if caller.state == core.JOINING and self._store_members and caller.peer:
+            await self._store_members.promote(caller.peer)
         if core.reported(machines, machine_id, report):
             machines = await roster.change(
                 self._client, lambda current: core.reported(current, machine_id, report)
@@ -323,8 +329,9 @@ class Service(MachinesServicer):
         machine = machines[machine_id]
         if machine.state == core.REMOVED:
             return pb.SyncReply(removed=True)
-        # The servers of the cached roster have been computed already.
-        servers = self._servers if machines is self._cached_roster else self._servers_of(machines)
+        servers = (
+            self._cached_servers if machines is self._cached_roster else self._servers_of(machines)
+        )
         epoch = self._spec.epoch if request.epoch < self._spec.epoch else 0
         reply = pb.SyncReply(servers=servers, epoch=epoch)
         if not machine.is_control_plane:
@@ -346,7 +353,7 @@ class Service(MachinesServicer):
                 # Without its store member, this server could not finish the removal.
                 raise Unavailable(f"{name} must leave through another control-plane machine")
         step = removal.complete if request.has_stopped else removal.begin
-        await step(self._client, self._store, machine_id)
+        await step(self._client, self._store_members, machine_id)
         log.info("machine leaves", name=name, has_stopped=request.has_stopped)
         return pb.LeaveReply()
 
@@ -357,18 +364,18 @@ class Service(MachinesServicer):
         if machine_id not in machines:
             raise Unauthorized("this machine was removed from the cluster")
         nodes = (await self._client.list(Node)).items
-        ready = {node.metadata.name for node in nodes if is_ready(node)}
-        leader = await self._store.leader() if self._store else ""
+        ready_nodes = {node.metadata.name for node in nodes if is_ready(node)}
+        leader_address = await self._store_members.leader() if self._store_members else ""
         problems = await health.problems(self._spec, self._client, machines)
         reply = pb.ListMachinesReply()
         for machine in machines.values():
-            is_healthy = machine.name in ready and machine.name not in problems
+            is_healthy = machine.name in ready_nodes and machine.name not in problems
             readiness = "Ready" if is_healthy else "NotReady"
             reply.machines.add(
                 name=machine.name,
                 role=machine.role,
                 state=readiness if machine.state == core.MEMBER else machine.state,
-                is_leader=bool(leader) and machine.peer == leader,
+                is_leader=bool(leader_address) and machine.peer == leader_address,
                 report=pb.Report(**msgspec.structs.asdict(machine.report)),
                 is_unfenced=bool(machine.unfenced),
                 problem=problems.get(machine.name, ""),
@@ -414,7 +421,7 @@ def _decode_report(message: pb.Report) -> core.Report:
 
 def _subnet_number(spec: ClusterSpec, cidr: str) -> int:
     """Return which /24 of the pod network a Node's CIDR starts in; 0 if it is outside."""
-    pods = ipaddress.ip_network(spec.pod_cidr)
-    first = cidr.partition("/")[0]
-    address = ipaddress.ip_address(first or pods.network_address)
-    return address.packed[2] if address in pods else 0  # the third byte: 7 for 10.244.7.0
+    pod_network = ipaddress.ip_network(spec.pod_cidr)
+    first_address = cidr.partition("/")[0]
+    address = ipaddress.ip_address(first_address or pod_network.network_address)
+    return address.packed[2] if address in pod_network else 0  # the third byte: 7 for 10.244.7.0

@@ -34,15 +34,13 @@ class StoreMembers:
         self._maintenance = MaintenanceStub(channel)
 
     async def add_learner(self, peer: str) -> list[str]:
-        """Add a learner unless it is a member already; return the other members as
-        HEX_ID=host:port.
-        """
-        members = await self._members()
+        """Add a learner unless it is a member; return the other members as HEX_ID=host:port."""
+        members = await self._members_by_peer()
         if peer not in members:
-            for other, member in members.items():
+            for other_peer, member in members.items():
                 if member.isLearner:
                     raise Unavailable(
-                        f"the machine at {other} is still joining; if it has failed, run"
+                        f"the machine at {other_peer} is still joining; if it has failed, run"
                         " `pybernetes join` there again, or `pybernetes remove NAME` on a"
                         " control-plane machine"
                     )
@@ -54,7 +52,7 @@ class StoreMembers:
 
     async def promote(self, peer: str) -> None:
         """Make a learner a voter; that is refused until it has caught up."""
-        member = (await self._members()).get(peer)
+        member = (await self._members_by_peer()).get(peer)
         if member is None:
             raise Unavailable(f"the store has no member at {peer}; run `pybernetes join` again")
         if member.isLearner:
@@ -62,7 +60,7 @@ class StoreMembers:
 
     async def remove(self, peer: str) -> None:
         """Remove a member if it exists. Raises Conflict if the others would have no quorum."""
-        if (member := (await self._members()).get(peer)) is None:
+        if (member := (await self._members_by_peer()).get(peer)) is None:
             return
         try:
             await _call(self._cluster.MemberRemove, pb.MemberRemoveRequest(ID=member.ID))
@@ -78,7 +76,7 @@ class StoreMembers:
         """
         status = await _call(self._maintenance.Status, pb.StatusRequest())
         local_member_id = status.header.member_id
-        members = await self._members()
+        members = await self._members_by_peer()
         if peer not in members or local_member_id != members[peer].ID:
             request = pb.MemberUpdateRequest(ID=local_member_id, peerURLs=[SCHEME + peer])
             await _call(self._cluster.MemberUpdate, request)
@@ -86,10 +84,10 @@ class StoreMembers:
     async def leader(self) -> str:
         """Return the peer address of the leader, or an empty string if there is no leader."""
         status = await _call(self._maintenance.Status, pb.StatusRequest())
-        members = await self._members()
+        members = await self._members_by_peer()
         return next((peer for peer, member in members.items() if status.leader == member.ID), "")
 
-    async def _members(self) -> dict[str, pb.Member]:
+    async def _members_by_peer(self) -> dict[str, pb.Member]:
         reply = await _call(self._cluster.MemberList, pb.MemberListRequest(linearizable=True))
         return {member.peerURLs[0].removeprefix(SCHEME): member for member in reply.members}
 

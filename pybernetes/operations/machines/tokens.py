@@ -49,7 +49,7 @@ class Stored:
 
 async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timedelta) -> Token:
     """Create a token, and delete the expired ones. Raises ApiError, OSError."""
-    fingerprint = _fingerprints(spec)[0]
+    fingerprint = _ca_fingerprints(spec)[0]
     token = Token(
         random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS), fingerprint
     )
@@ -80,18 +80,20 @@ async def check(
     client: ObjectsClient, spec: ClusterSpec, text: str, *, is_control_plane: bool
 ) -> None:
     """Raise ApiError unless the token admits a machine in this role."""
-    unknown = Unauthorized("the token is unknown: it was revoked, has expired, or is mistyped")
+    unknown_token_error = Unauthorized(
+        "the token is unknown: it was revoked, has expired, or is mistyped"
+    )
     try:
         token = token_text.parse(text)
         secret = await client.get(Secret, PREFIX + token.id, NAMESPACE)
     except (ClusterError, NotFound):
-        raise unknown from None
+        raise unknown_token_error from None
     stored = _decode_record(secret)
     if secret.type != TYPE or not hmac.compare_digest(stored.hash.encode(), _hash(token).encode()):
-        raise unknown
+        raise unknown_token_error
     if stored.has_expired:
         raise Unauthorized(f"the token expired at {stored.expiration}")
-    if token.fingerprint not in _fingerprints(spec):
+    if token.fingerprint not in _ca_fingerprints(spec):
         raise Unauthorized("the token is from before the CA was rotated; create a new one")
     if is_control_plane and stored.role != CONTROL_PLANE:
         raise Forbidden(
@@ -117,7 +119,7 @@ def _decode_record(secret: Secret) -> Stored:
     )
 
 
-def _fingerprints(spec: ClusterSpec) -> list[str]:
+def _ca_fingerprints(spec: ClusterSpec) -> list[str]:
     """Return the fingerprints of the trusted CAs, the signing one first."""
     return list(token_text.by_fingerprint((spec.pki / "ca.crt").read_bytes()))
 

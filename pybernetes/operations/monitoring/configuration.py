@@ -26,7 +26,7 @@ GRAFANA_HOME: Final = "/usr/share/grafana"
 HEADER: Final = (
     "# Written by `pybernetes monitoring`, which does not replace it once you edit it.\n"
 )
-LINE_MAX: Final = 200
+YAML_LINE_WIDTH: Final = 200
 
 
 def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> dict[str, bytes]:
@@ -35,13 +35,13 @@ def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> d
     `cluster_flag` selects the cluster in the commands that alerts suggest; it may be empty.
     """
     trees = {
-        PROMETHEUS: _prometheus(apiserver),
+        PROMETHEUS: _prometheus_config(apiserver),
         ALERTS: _alerts(cluster_flag),
         f"{PROVISIONING}/datasources/pybernetes.yaml": _datasource(port),
-        f"{PROVISIONING}/dashboards/pybernetes.yaml": _provider(directory),
+        f"{PROVISIONING}/dashboards/pybernetes.yaml": _dashboard_provider(directory),
     }
     contents = {
-        name: (HEADER + yaml.safe_dump(tree, sort_keys=False, width=LINE_MAX)).encode()
+        name: (HEADER + yaml.safe_dump(tree, sort_keys=False, width=YAML_LINE_WIDTH)).encode()
         for name, tree in trees.items()
     }
     for dashboard in (resources.files(__package__) / "dashboards").iterdir():
@@ -49,7 +49,7 @@ def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> d
     return contents
 
 
-def _prometheus(apiserver: Target) -> Json:
+def _prometheus_config(apiserver: Target) -> Json:
     """Return Prometheus' config, which discovers its targets from the API server.
 
     Targets bring their own `job` label, so the two scrape pools differ only in credentials.
@@ -80,14 +80,14 @@ def _prometheus(apiserver: Target) -> Json:
     # Discovery also lists the API server. This static target makes the alert TargetDown fire if
     # discovery has never worked.
     labels = {"job": apiserver.job, "instance": apiserver.instance}
-    static = {"static_configs": [{"targets": [apiserver.address], "labels": labels}]}
+    static_target = {"static_configs": [{"targets": [apiserver.address], "labels": labels}]}
     return {
         "global": dict.fromkeys(
             ("scrape_interval", "scrape_timeout", "evaluation_interval"), INTERVAL
         ),
         "rule_files": ["rules/*.yml"],
         "scrape_configs": [
-            pool("pybernetes", "https") | credentials() | static,
+            pool("pybernetes", "https") | credentials() | static_target,
             pool("pybernetes-store", "http"),  # no token over plain HTTP
         ],
     }
@@ -117,7 +117,7 @@ def _datasource(port: int) -> Json:
     return {"apiVersion": 1, "datasources": [datasource]}
 
 
-def _provider(directory: Path) -> Json:
+def _dashboard_provider(directory: Path) -> Json:
     provider = {
         "name": "Pybernetes",
         "type": "file",

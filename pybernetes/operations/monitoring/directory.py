@@ -13,14 +13,14 @@ from pybernetes.linux.files import replace_file
 
 RECORD: Final = ".pybernetes-monitoring.json"
 """The file that lists, for each written file, the SHA-256 digests that count as unedited."""
-SPECIAL: Final = "$*?[\\"
+SPECIAL_CHARACTERS: Final = "$*?[\\"
 """The characters that Prometheus or Grafana would interpret in a path."""
 
 
 def check_path(directory: Path) -> None:
     """Raise ClusterError for a path in which Prometheus or Grafana would not find their files."""
     for character in str(directory):
-        if character in SPECIAL or not character.isprintable():
+        if character in SPECIAL_CHARACTERS or not character.isprintable():
             raise ClusterError(
                 f"DIR: Invalid value: {str(directory)!r}: must not contain {character!r}:"
                 " Prometheus and Grafana would read the path as a pattern, a variable or other text"
@@ -45,10 +45,12 @@ class Directory:
 
     def check(self, names: Iterable[str]) -> None:
         """Raise ClusterError if writing these files would overwrite one of the user's."""
-        new = [name for name in names if name not in self._digests]
+        unrecorded_names = [name for name in names if name not in self._digests]
         # `replace_file` writes to NAME.partial first.
         target_paths = (
-            self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial")
+            self._path / f"{name}{suffix}"
+            for name in unrecorded_names
+            for suffix in ("", ".partial")
         )
         if foreign := [str(path) for path in target_paths if os.path.lexists(path)]:
             raise ClusterError(
@@ -68,7 +70,7 @@ class Directory:
         self._path.mkdir(parents=True, exist_ok=True)
         # Record both digests first, so that neither version looks user-edited after an
         # interruption.
-        self._record(
+        self._save_digests(
             {name: [*self._digests.get(name, ()), *new_digests[name]] for name in new_digests}
         )
         for name in new_digests:
@@ -77,7 +79,7 @@ class Directory:
             # `replace_file` writes NAME.partial first. A leftover one would keep its old mode.
             path.with_name(f"{path.name}.partial").unlink(missing_ok=True)
             replace_file(path, files[name], 0o600 if name == private else 0o666)
-        self._record(new_digests)
+        self._save_digests(new_digests)
         return [self._path / name for name in edited]
 
     def _is_edited(self, name: str) -> bool:
@@ -87,7 +89,7 @@ class Directory:
             return os.path.lexists(path)
         return _digest(path.read_bytes()) not in self._digests.get(name, ())
 
-    def _record(self, digests: Mapping[str, list[str]]) -> None:
+    def _save_digests(self, digests: Mapping[str, list[str]]) -> None:
         self._digests |= digests
         replace_file(self._path / RECORD, msgspec.json.encode(self._digests), 0o666)
 

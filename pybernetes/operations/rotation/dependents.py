@@ -91,7 +91,7 @@ def find(
                 f" CA: {format_names(stale)}. Join them again with a new `pybernetes token`."
             )
         stale = [
-            _name(pod)
+            _namespaced_name(pod)
             for pod in pods
             if _mounts_ca(pod) and _has_started_before(pod, signing_since)
         ]
@@ -107,10 +107,12 @@ def find(
                 f"Nodes that have not replaced their pods' tokens: {format_names(stale)}."
                 " Start or upgrade their agents, or delete the Nodes."
             )
-        if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
+        if stale := [
+            _namespaced_name(secret) for secret in secrets if has_old_token(secret, new_key_id)
+        ]:
             yield f"Immutable Secrets with an old token: {format_names(stale)}. Create them again."
         stale = [
-            _name(pod)
+            _namespaced_name(pod)
             for pod in pods
             if _mounts_token(pod) and _has_started_before(pod, signing_since)
         ]
@@ -139,8 +141,11 @@ def _mounts_ca(pod: Pod) -> bool:
     sources = [
         source for volume in volumes if volume.projected for source in volume.projected.sources
     ]
-    maps = [*(source.config_map for source in sources), *(volume.config_map for volume in volumes)]
-    return any(config_map is not None and config_map.name == ROOT_CA for config_map in maps)
+    config_maps = [
+        *(source.config_map for source in sources),
+        *(volume.config_map for volume in volumes),
+    ]
+    return any(config_map is not None and config_map.name == ROOT_CA for config_map in config_maps)
 
 
 def _mounts_token(pod: Pod) -> bool:
@@ -154,5 +159,5 @@ def _has_started_before(pod: Pod, cutoff: datetime) -> bool:
     return any(state.started_at and state.started_at < cutoff for state in running)
 
 
-def _name(obj: Pod | Secret) -> str:
+def _namespaced_name(obj: Pod | Secret) -> str:
     return f"{obj.metadata.namespace}/{obj.metadata.name}"

@@ -37,7 +37,7 @@ from .peers import Peers
 POLL_S: Final = 0.25
 REPORT_AFTER_S: Final = 3.0
 """A wait that takes longer is reported."""
-EXTENSION_TRUST: Final = ("extension-apiserver-authentication", "kube-system")
+EXTENSION_CONFIG_MAP: Final = ("extension-apiserver-authentication", "kube-system")
 """The name and namespace of the ConfigMap with the CAs that extension API servers trust."""
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors.TooManyRequests)
 
@@ -73,9 +73,10 @@ class Procedure:
             first_state = await asyncio.to_thread(
                 keys.begin, self._spec, self._state, requested_keys or default
             )
-            await self._enter(first_state)
+            await self._enter_phase(first_state)
         state = self._state
-        if state.phase == DROP or set(requested_keys or state.keys) != set(state.keys):
+        requests_other_keys = bool(requested_keys) and set(requested_keys) != set(state.keys)
+        if state.phase == DROP or requests_other_keys:
             raise ClusterError(f"finish the current rotation first. {phases.describe(state)}")
         if state.phase == TRUST:
             if CA in state.keys:
@@ -125,46 +126,50 @@ class Procedure:
         return list(secret_list.items)
 
     async def _advance(self) -> None:
-        await self._enter(phases.advance(self._state, timestamps.format(SystemClock().now())))
+        await self._enter_phase(phases.advance(self._state, timestamps.format(SystemClock().now())))
 
-    async def _enter(self, state: State) -> None:
+    async def _enter_phase(self, state: State) -> None:
         """Advance all machines to the next phase."""
         await self._repeat_until_done(lambda: self._synchronize(state))
 
     async def _synchronize(self, proposed: State | None = None) -> str:
         """Share the rotation's state with all machines; name those that have not installed it."""
         self._state = await self._peers.synchronize(proposed)
-        behind = await self._peers.behind(self._state)
+        lagging_machines = await self._peers.behind(self._state)
         advice = "if one is down, start it, or remove it with `pybernetes remove`"
-        return f"machines to install the keys: {format_names(behind)} ({advice})" if behind else ""
+        return (
+            f"machines to install the keys: {format_names(lagging_machines)} ({advice})"
+            if lagging_machines
+            else ""
+        )
 
     async def _check_ca_published(self) -> str:
         """Check that the new CA is published; containers that start in the next phase need it."""
         selector = f"metadata.name={dependents.ROOT_CA}"
-        published = await self._client.list(ConfigMap, field_selector=selector)
+        config_maps = await self._client.list(ConfigMap, field_selector=selector)
         namespaces = (await self._client.list(Namespace)).items
-        active = {
+        active_namespaces = {
             namespace.metadata.name
             for namespace in namespaces
             if not namespace.metadata.deletion_timestamp
         }
         bundle = self._state.files["ca.crt"]
-        old = [
+        outdated_namespaces = [
             config_map.metadata.namespace
-            for config_map in published.items
+            for config_map in config_maps.items
             if config_map.data.get("ca.crt") != bundle
         ]
-        stale_namespaces = sorted(active.intersection(old))
+        stale_namespaces = sorted(active_namespaces.intersection(outdated_namespaces))
         if not stale_namespaces:
             return ""
         return f"the controller to update {dependents.ROOT_CA} in {format_names(stale_namespaces)}"
 
     async def _reissue_tokens(self) -> None:
         if TOKEN_KEY in self._state.keys:
-            await self._repeat_until_done(self._reissue_secrets)
+            await self._repeat_until_done(self._reissue_secret_tokens)
             await self._repeat_until_done(self._reissue_projected_tokens)
 
-    async def _reissue_secrets(self) -> str:
+    async def _reissue_secret_tokens(self) -> str:
         new_key_id = dependents.key_id(self._state)
         for secret in await self.token_secrets():
             if secret.immutable or not dependents.has_old_token(secret, new_key_id):
@@ -179,8 +184,8 @@ class Procedure:
                     name=meta.annotations[well_known.SERVICE_ACCOUNT_NAME],
                 )
                 token = base64.b64encode(issued["status"]["token"].encode()).decode()
-                current = {"resourceVersion": meta.resource_version}
-                patch = {"metadata": current, "data": {"token": token}}
+                precondition = {"resourceVersion": meta.resource_version}
+                patch = {"metadata": precondition, "data": {"token": token}}
                 await self._client.patch(Secret, meta.name, patch, meta.namespace)
         return ""
 
@@ -190,16 +195,18 @@ class Procedure:
         The method `dependents` reports the nodes that are not waited for.
         """
         new_key_id = dependents.key_id(self._state)
-        behind = dependents.with_old_tokens((await self._client.list(Node)).items, new_key_id)
+        stale_nodes = dependents.with_old_tokens((await self._client.list(Node)).items, new_key_id)
         request = {"metadata": {"annotations": {node_agents.REFRESH_TOKENS: new_key_id}}}
-        for meta in (node.metadata for node in behind):
+        for meta in (node.metadata for node in stale_nodes):
             if meta.annotations.get(node_agents.REFRESH_TOKENS) != new_key_id:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
         # Wait only for the nodes of the cluster's own machines. Any other node may run a version
         # that never reports its tokens.
         managed_nodes = await self._peers.node_names()
-        pending_nodes = [stale_node.metadata.name for stale_node in behind if is_ready(stale_node)]
+        pending_nodes = [
+            stale_node.metadata.name for stale_node in stale_nodes if is_ready(stale_node)
+        ]
         pending_nodes = sorted(managed_nodes.intersection(pending_nodes))
         if not pending_nodes:
             return ""
@@ -207,16 +214,16 @@ class Procedure:
 
     async def _remove_extension_trust(self) -> str:
         """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""
-        name, namespace = EXTENSION_TRUST
+        name, namespace = EXTENSION_CONFIG_MAP
         # `blocks` splits a PEM bundle into certificates, which are compared in binary (DER) form.
-        dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
+        dropped_cas = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):
             config_map = await self._client.get(ConfigMap, name, namespace)
             data = {
                 key: "".join(
                     pem
                     for pem in phases.blocks(bundle)
-                    if ssl.PEM_cert_to_DER_cert(pem) not in dropped
+                    if ssl.PEM_cert_to_DER_cert(pem) not in dropped_cas
                 )
                 for key, bundle in config_map.data.items()
                 if key.endswith("ca-file")
@@ -232,7 +239,7 @@ class Procedure:
         """Repeat a step until it returns an empty string. Raises ClusterError at the timeout."""
         loop = asyncio.get_running_loop()
         started_s = loop.time()
-        reported = ""
+        last_reported = ""
         while True:
             try:
                 awaited = await step()
@@ -246,7 +253,7 @@ class Procedure:
                     f"timed out waiting for {awaited}. The cluster keeps working; run this command"
                     " again to continue"
                 )
-            if waited_s >= REPORT_AFTER_S and awaited != reported:
+            if waited_s >= REPORT_AFTER_S and awaited != last_reported:
                 print(f"Waiting for {awaited}.", flush=True)
-                reported = awaited
+                last_reported = awaited
             await asyncio.sleep(POLL_S)

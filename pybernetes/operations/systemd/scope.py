@@ -36,9 +36,9 @@ def enter(directory: Path) -> Callable[[], None]:
     if delegation.scope_restriction() or shutil.which("busctl") is None:
         return lambda: None
     prefix = f"pybernetes-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:10]}"
-    parent = delegation.user_manager() / SLICE
+    slice_cgroup = delegation.user_manager() / SLICE
     pid = str(os.getpid())
-    if scope := next(filter(_is_populated, parent.glob(f"{prefix}-*.scope")), None):
+    if scope := next(filter(_is_populated, slice_cgroup.glob(f"{prefix}-*.scope")), None):
         # A cgroup that passes controllers to its children cannot hold processes itself. So the
         # supervisor joins the child cgroup `LEAF`.
         with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
@@ -47,7 +47,8 @@ def enter(directory: Path) -> Callable[[], None]:
         # length.
         call = ["AttachProcessesToUnit", "ssau", scope.name, f"/{delegation.LEAF}", "1", pid]
     else:
-        scope = parent / f"{prefix}-{pid}.scope"  # systemd may still be removing the previous one
+        # The name has the PID, because systemd may still be removing the previous scope.
+        scope = slice_cgroup / f"{prefix}-{pid}.scope"
         call = _new_scope_arguments(scope.name, pid)
         if "/session-" in delegation.own_cgroup() and not delegation.is_lingering():
             forks.fork(lambda: _keep_session(directory, scope, int(pid)))
@@ -89,8 +90,8 @@ def _wait_for_scope(response: str) -> None:
     # busctl prints a result after its type: `o "PATH"` for the job, `s "STATE"` while it exists.
     job = response.removeprefix("o ").strip('"')
     is_pending = response.startswith("o ")
-    until_s = time.monotonic() + TIMEOUT_S
-    while is_pending and not delegation.own_scope() and time.monotonic() < until_s:
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while is_pending and not delegation.own_scope() and time.monotonic() < deadline_s:
         read_state = _start_busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")
         state = read_state()
         is_pending = state.startswith("s ")
@@ -105,7 +106,7 @@ def _is_populated(scope: Path) -> bool:
         return False
 
 
-def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
+def _keep_session(directory: Path, scope: Path, supervisor_pid: int) -> int:
     """In a forked process, stay in the login session until the cluster has stopped.
 
     Without lingering, logind stops the user's systemd, and so the scope, with the last session.
@@ -114,7 +115,7 @@ def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     set_process_title("session", f"pybernetes-session {directory}")
     with suppress(ProcessLookupError):
-        select.select([exit_descriptor(supervisor)], [], [])
+        select.select([exit_descriptor(supervisor_pid)], [], [])
     # Pods outlive a supervisor that is killed. Reading fails once the scope is removed.
     with suppress(OSError), (scope / "cgroup.events").open("rb") as events:
         while b"populated 1" in os.pread(events.fileno(), 4096, 0):

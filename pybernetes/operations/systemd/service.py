@@ -66,9 +66,9 @@ def find(directory: Path) -> Path | None:
     """Return the unit file of a data directory; None if it is not installed."""
     if os.geteuid() != 0 or not BOOTED.is_dir():
         return None
-    line = os.fsencode(unit.identity(directory))  # only this directory's unit has that line
+    identity_line = os.fsencode(unit.identity(directory))  # unique to this directory's unit
     files = (file for file in sorted(UNITS.glob("pybernetes*.service")) if file.is_file())
-    return next((file for file in files if line in file.read_bytes().splitlines()), None)
+    return next((file for file in files if identity_line in file.read_bytes().splitlines()), None)
 
 
 def writable_by_others(directory: Path) -> Path | None:
@@ -114,37 +114,39 @@ def before_up(directory: Path, owner: int | None) -> None:
     `owner` is the PID of `up --owner`, whose exit would stop the cluster. An installed cluster
     cannot have one. Raises ClusterError.
     """
-    if (file := find(directory)) is None:
+    if (unit_file := find(directory)) is None:
         return
     if owner is not None:
-        raise ClusterError(f"--owner: {file.name} runs this cluster; see `pybernetes uninstall`")
+        raise ClusterError(
+            f"--owner: {unit_file.name} runs this cluster; see `pybernetes uninstall`"
+        )
     require_root_only(directory)
     # `locked_by` returns the PID of a running supervisor. The service cannot be started if this
     # process holds the directory's lock already, because it would wait for that lock.
     if not _lock_descriptors and run_dir.locked_by(directory / "run") is not None:
-        systemctl("start", file.name)  # no effect if it is active
+        systemctl("start", unit_file.name)  # no effect if it is active
     lock(directory)
 
 
-def start(spec: ClusterSpec, file: Path) -> int:
+def start(spec: ClusterSpec, unit_file: Path) -> int:
     """Let systemd start a supervisor with this Python and environment; return its pid.
 
     Raises ClusterError, OSError.
     """
-    host = host_variables({**saved_environment(spec.data_dir), **os.environ})
-    save_environment(spec.data_dir, {**host, **launch.settings_of(os.environ)})
-    write_unit(spec.data_dir, file)
-    return restart(spec, file)
+    variables = host_variables({**saved_environment(spec.data_dir), **os.environ})
+    save_environment(spec.data_dir, {**variables, **launch.settings_of(os.environ)})
+    write_unit(spec.data_dir, unit_file)
+    return restart(spec, unit_file)
 
 
-def restart(spec: ClusterSpec, file: Path) -> int:
+def restart(spec: ClusterSpec, unit_file: Path) -> int:
     """Enable the service and start or replace its supervisor; return the pid."""
-    systemctl("enable", file.name)
+    systemctl("enable", unit_file.name)
     unlock()  # the service takes the lock when it starts
     try:
-        systemctl("restart", file.name)  # unlike `start`, it does not wait for RestartSec
+        systemctl("restart", unit_file.name)  # unlike `start`, it does not wait for RestartSec
     except ClusterError as error:
-        raise ClusterError(f"{error}\nLog: journalctl -u {file.name}") from error
+        raise ClusterError(f"{error}\nLog: journalctl -u {unit_file.name}") from error
     if (pid := run_dir.locked_by(spec.run)) is None:
         raise ClusterError(f"the supervisor has exited; see {spec.logs / 'supervisor.log'}")
     return pid
@@ -152,27 +154,27 @@ def restart(spec: ClusterSpec, file: Path) -> int:
 
 def stop(directory: Path) -> bool:
     """Stop the service until the next `up`, also across reboots; return whether there is one."""
-    if (file := find(directory)) is not None:
-        systemctl("disable", "--now", file.name)
-    return file is not None
+    if (unit_file := find(directory)) is not None:
+        systemctl("disable", "--now", unit_file.name)
+    return unit_file is not None
 
 
 def remove(directory: Path) -> None:
     """Stop the service and delete its unit, if there is one. Raises ClusterError, OSError."""
-    if (file := find(directory)) is not None:
+    if (unit_file := find(directory)) is not None:
         stop(directory)
         # Unlike a plain name, a pattern causes no error if the unit is not loaded.
-        systemctl("reset-failed", "--", f"{file.name}*")
-        file.unlink()
+        systemctl("reset-failed", "--", f"{unit_file.name}*")
+        unit_file.unlink()
         systemctl("daemon-reload")
         (directory / ENVIRONMENT).unlink(missing_ok=True)
 
 
-def write_unit(directory: Path, file: Path) -> None:
+def write_unit(directory: Path, unit_file: Path) -> None:
     """Create or update a unit, and let systemd read it. Raises ClusterError, OSError."""
     content = unit.format_unit(sys.executable, directory).encode()
-    if not file.exists() or file.read_bytes() != content:
-        replace_file(file, content, 0o644)
+    if not unit_file.exists() or unit_file.read_bytes() != content:
+        replace_file(unit_file, content, 0o644)
         systemctl("daemon-reload")
 
 

@@ -145,7 +145,7 @@ def check_container(machine, ca):
         return machine.run("docker", "exec", container.of(machine.data_dir).name, "cat", path)
 
     mounts = {row[4]: row[5:] for row in map(str.split, cat("/proc/1/mountinfo").splitlines())}
-    assert all(mounts[each][1].startswith("shared:") for each in ("/", container.VOLUME))
+    assert all(mounts[each][1].startswith("shared:") for each in ("/", container.VOLUME_DIR))
     modules = [options[0][:2] for path, options in mounts.items() if path.endswith("/lib/modules")]
     assert modules == ["ro"] * machine.path("/lib/modules").is_dir()
     assert cat(f"{container.HOST_FILES}{ca}") == cat("/src/pip-ca.pem") == ca.read_text()

@@ -103,7 +103,7 @@ def test_volumes_do_not_inherit_a_default_acl(tmp_path: Path) -> None:
 @pytest.mark.parametrize("changed", ["a", "z", "."])
 def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) -> None:
     (volume := tmp_path / VOLUMES / "pv").mkdir(parents=True)
-    (volume / "a").write_bytes(os.urandom((parts.THREADS + 3) * parts.FRAME_BYTES))
+    (volume / "a").write_bytes(os.urandom((parts.COMPRESSION_THREADS + 3) * parts.FRAME_BYTES))
     (volume / "z").touch()
     next(frames := parts.pack("volumes", tmp_path))  # the full pipe holds it within `a`
     if changed == ".":

@@ -121,7 +121,7 @@ def test_no_flag_of_the_cluster_overrides_an_argument() -> None:
         for process in plan.processes(spec)
         if process.program.removeprefix("pybernetes-") in components.SERVICES.values()
         for flag in process.flags
-        if flag[2:].partition("=")[0].replace("-", "_") not in components.FIXED
+        if flag[2:].partition("=")[0].replace("-", "_") not in components.FIXED_FIELDS
     }
     assert "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S" in variables
     assert launch.overridden(replace(spec, environment=variables), variables) == []

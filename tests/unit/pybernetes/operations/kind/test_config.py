@@ -24,7 +24,7 @@ def test_nodes_are_named_and_tainted_as_by_kind() -> None:
     nodes = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
     assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
         ("a-worker", [], False),
-        ("a-control-plane", [config.TAINT], True),
+        ("a-control-plane", [config.CONTROL_PLANE_TAINT], True),
         ("a-worker2", [], False),
     ]
     assert (
