@@ -61,30 +61,30 @@ class Engine:
 
     def __init__(self, root: Path) -> None:
         self._root = root
-        self._process: subprocess.Popen[bytes] | None = None
-        self._control: socket.socket | None = None
+        self._server_process: subprocess.Popen[bytes] | None = None
+        self._control_socket: socket.socket | None = None
         self._has_namespaces = False
         self._can_trace = False
 
     def prepare(self) -> socket.socket:
         """Start the fork server if it is not running; return its control socket."""
-        if self._control is not None and self._process is not None:
-            if self._process.poll() is None:
-                return self._control
-            self._control.close()
+        if self._control_socket is not None and self._server_process is not None:
+            if self._server_process.poll() is None:
+                return self._control_socket
+            self._control_socket.close()
         own_socket, shim_socket = socket.socketpair()
         with shim_socket:
-            self._process = subprocess.Popen(
+            self._server_process = subprocess.Popen(
                 [sys.executable, "-I", "-S", str(SHIM), SERVE, str(self._root), ARGV_PADDING],
                 stdin=shim_socket.fileno(),
                 stdout=subprocess.DEVNULL,
                 env={name: os.environ[name] for name in SERVER_VARIABLES if name in os.environ},
                 start_new_session=True,
             )
-        self._control = own_socket
+        self._control_socket = own_socket
         return own_socket
 
-    async def _request(
+    async def _send_request(
         self, verb: str, directory: Path, descriptors: Sequence[int] = (), **fields: object
     ) -> Connection:
         """Have the server fork a process for a request; return the streams that lead to it.
@@ -92,20 +92,20 @@ class Engine:
         Each request gets a new socket pair, whose other end is passed to the server. The fork reads
         the request from it: its length, along with `descriptors`, and then its JSON.
         """
-        text = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
+        request_json = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
         own_socket, shim_socket = socket.socketpair()
         with shim_socket, ExitStack() as on_failure:
             on_failure.enter_context(own_socket)
             if descriptors:
-                socket.send_fds(own_socket, [LENGTH.pack(len(text))], descriptors)
+                socket.send_fds(own_socket, [LENGTH.pack(len(request_json))], descriptors)
             else:
-                own_socket.sendall(LENGTH.pack(len(text)))
+                own_socket.sendall(LENGTH.pack(len(request_json)))
             # This does not block: the buffer holds hundreds of requests, each served in a
             # millisecond.
             socket.send_fds(self.prepare(), [b"."], [shim_socket.fileno()])
             on_failure.pop_all()
         reader, writer = await asyncio.open_unix_connection(sock=own_socket)
-        writer.write(text)
+        writer.write(request_json)
         return reader, writer
 
     async def create(self, path: Path, spec: Spec) -> Container:
@@ -116,7 +116,7 @@ class Engine:
         container = Container(path)
         container.write_spec(spec._replace(scratch=str(scratch)))
         if spec.mode.is_traced and spec.layers:
-            response = await self._call(ASSEMBLE, path, layers=spec.layers)
+            response = await self._call_server(ASSEMBLE, path, layers=spec.layers)
             if response != OK:
                 await in_thread(remove, path)
                 raise StartError(f"cannot create its root: {response}")
@@ -131,14 +131,15 @@ class Engine:
         response = ""
         with suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT_S):
-                response = await self._call(RUN, container.path, boot=boot_id())
+                response = await self._call_server(RUN, container.path, boot=boot_id())
         # The shim opens the log once the process runs. The container must then not be started
         # again, even if the response was lost because the caller was paused or the shim was killed.
-        if not response and not container.log.exists():
+        never_started = not response and not container.log.exists()
+        if never_started:
             await _kill(await _find_shims(container.path, RUN))
             await in_thread(remove, container.path)
             raise StartError("the container did not start in time")
-        if response not in (OK, ""):
+        if response and response != OK:
             message = f"failed to start container: {response}"
             container.record_start_error(message)
             raise StartError(message)
@@ -147,29 +148,29 @@ class Engine:
         self, container: Container, argv: Sequence[str], *, tty: bool, stdin: bool
     ) -> ProcessExec:
         """Start a command in a running container. Raises OSError."""
-        terminals = _terminal_device(container) if tty else None
-        start = partial(self._request, ENTER, container.path, argv=[*argv], tty=tty)
-        return await start_exec(start, terminals=terminals, stdin=stdin)
+        ptmx_path = _terminal_device(container) if tty else None
+        start = partial(self._send_request, ENTER, container.path, argv=[*argv], tty=tty)
+        return await start_exec(start, ptmx_path=ptmx_path, stdin=stdin)
 
     async def make_users(self, directory: Path, first: int) -> None:
         """Create user, network and IPC namespaces for containers to share. Raises StartError.
 
         `first` is the host's UID for root in the new user namespace.
         """
-        response = await self._call(USERS, directory, first=first)
+        response = await self._call_server(USERS, directory, first=first)
         if response != OK:
             raise StartError(response)
 
     async def pause(self, directory: Path) -> dict[str, object]:
         """Create a PID namespace to share; return the PIDs of its first process and its shim."""
-        response = json.loads(await self._call(PAUSE, directory))
+        response = json.loads(await self._call_server(PAUSE, directory))
         return {**response, "shim_started": start_time(response["shim"])}
 
     async def restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces, if any; only success is cached."""
         if self._has_namespaces:
             return None
-        response = await self._call(PROBE, self._root, is_root=is_root())
+        response = await self._call_server(PROBE, self._root, is_root=is_root())
         # The response is a numeric result, unless the fork failed or the probe was killed. In that
         # case, starting a container will report any error.
         if not response.isdigit():
@@ -180,12 +181,12 @@ class Engine:
 
     async def can_trace(self) -> bool:
         """Return whether containers can run under a tracer; only success is cached."""
-        self._can_trace = self._can_trace or await self._call(TRACE, self._root) == OK
+        self._can_trace = self._can_trace or await self._call_server(TRACE, self._root) == OK
         return self._can_trace
 
-    async def _call(self, verb: str, directory: Path, **fields: object) -> str:
+    async def _call_server(self, verb: str, directory: Path, **fields: object) -> str:
         """Send a request to the fork server, and return its whole response."""
-        reader, writer = await self._request(verb, directory, (), **fields)
+        reader, writer = await self._send_request(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")
         finally:
@@ -193,14 +194,14 @@ class Engine:
 
     async def close(self) -> None:
         """Stop the server; the shims that it started keep running."""
-        if self._control is not None:
+        if self._control_socket is not None:
             with suppress(OSError):  # the server has already exited
-                self._control.shutdown(socket.SHUT_RDWR)  # forked children may hold copies
-            self._control.close()
-        if self._process is not None:
-            await in_thread(self._process.wait)
-        self._control = None
-        self._process = None
+                self._control_socket.shutdown(socket.SHUT_RDWR)  # forked children may hold copies
+            self._control_socket.close()
+        if self._server_process is not None:
+            await in_thread(self._server_process.wait)
+        self._control_socket = None
+        self._server_process = None
 
 
 def _terminal_device(container: Container) -> Path:
@@ -217,11 +218,11 @@ def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
-                _, matches, rest = file.read().partition(marker)
+                _, found_marker, after_marker = file.read().partition(marker)
         except (FileNotFoundError, ProcessLookupError):
             continue
-        directory = Path(os.fsdecode(rest.partition(b"\0")[0]))
-        if matches and directory.is_relative_to(root):
+        directory = Path(os.fsdecode(after_marker.partition(b"\0")[0]))
+        if found_marker and directory.is_relative_to(root):
             yield int(pid), directory
 
 
@@ -233,10 +234,10 @@ async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]
     """
     while servers := await _find_shims(root, SERVE):
         await _kill(servers)  # repeat until no server can fork another shim
-    starting = await _find_shims(root, RUN)
-    await _kill(pid for pid, path in starting.items() if Container(path).started() is None)
-    pausing = await _find_shims(root, PAUSE)
-    await _kill(pid for pid, path in pausing.items() if pid not in recorded(path))
+    container_shims = await _find_shims(root, RUN)
+    await _kill(pid for pid, path in container_shims.items() if Container(path).started() is None)
+    pause_processes = await _find_shims(root, PAUSE)
+    await _kill(pid for pid, path in pause_processes.items() if pid not in recorded(path))
     for verb in (USERS, ASSEMBLE):
         await _kill(await _find_shims(root, verb))
 

@@ -17,7 +17,8 @@ from pathlib import Path
 from pybernetes.primitives.dataclass import dataclass
 
 from .shim.descriptors import Streams, is_readable
-from .shim.terminal import open_peer, resize
+from .shim.terminal import open_peer
+from .shim.terminal import resize as resize_terminal
 
 CHUNK_BYTES = 1 << 16
 KILLED = 137
@@ -54,7 +55,7 @@ class ProcessExec:
         self._outputs = stdio.outputs
         self._stdin = stdio.stdin
         self._is_terminal = stdio.is_terminal
-        self._waits: set[ExitStack] = set()
+        self._wait_cleanups: set[ExitStack] = set()
         """One stack for each waiting task. Closing it unregisters the files and wakes the task."""
         self._exit_notice: FileIO | None = None
         """With a TTY, a duplicate of the shim's socket, which is readable once the command exits.
@@ -90,7 +91,7 @@ class ProcessExec:
 
     def resize(self, width: int, height: int) -> None:
         if self._is_terminal and self._stdin is not None and not self._stdin.closed:
-            resize(self._stdin.fileno(), rows=height, columns=width)
+            resize_terminal(self._stdin.fileno(), rows=height, columns=width)
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         """Yield the stream name and the data of each read, until all outputs have ended."""
@@ -102,7 +103,7 @@ class ProcessExec:
             await self._wait_until_ready(awaited_files, to_write=False)
             has_exited = self._has_exit_notice()  # checked first, so that no output is missed
             for stream, file in list(open_outputs.items()):
-                data = _read(file)
+                data = _read_available(file)
                 if data:
                     yield stream, data
                 elif data == b"" or has_exited:
@@ -134,26 +135,26 @@ class ProcessExec:
         is_ready = asyncio.Event()
         add = loop.add_writer if to_write else loop.add_reader
         remove = loop.remove_writer if to_write else loop.remove_reader
-        with ExitStack() as wait:
-            self._waits.add(wait)
-            wait.callback(self._waits.remove, wait)
-            wait.callback(is_ready.set)
+        with ExitStack() as cleanup:
+            self._wait_cleanups.add(cleanup)
+            cleanup.callback(self._wait_cleanups.remove, cleanup)
+            cleanup.callback(is_ready.set)
             for file in files:
                 if file.closed:
                     return
                 add(file.fileno(), is_ready.set)
-                wait.callback(remove, file.fileno())
+                cleanup.callback(remove, file.fileno())
             await is_ready.wait()
 
     def _close_files(self, files: Iterable[FileIO]) -> None:
         # Unregister the descriptors from the event loop first, as their numbers may be reused.
-        for wait in list(self._waits):
-            wait.close()
+        for cleanup in list(self._wait_cleanups):
+            cleanup.close()
         for file in files:
             file.close()
 
 
-def _read(file: FileIO) -> bytes | None:
+def _read_available(file: FileIO) -> bytes | None:
     """Return the available output: None if there is none yet, and empty at its end."""
     if file.closed:
         return b""
@@ -165,13 +166,13 @@ def _read(file: FileIO) -> bytes | None:
         return b""
 
 
-async def start_exec(start: Start, *, terminals: Path | None, stdin: bool) -> ProcessExec:
-    """Start a command, with a TTY if `terminals` is the path of a ptmx device."""
+async def start_exec(start: Start, *, ptmx_path: Path | None, stdin: bool) -> ProcessExec:
+    """Start a command, with a TTY from `ptmx_path` if that is given."""
     with ExitStack() as session_files, ExitStack() as command_files:
-        if terminals is None:
+        if ptmx_path is None:
             stdio = _open_pipes(session_files, command_files, has_stdin=stdin)
         else:
-            stdio = _open_terminal(session_files, command_files, device=terminals)
+            stdio = _open_terminal(session_files, command_files, device=ptmx_path)
         shim = await start(descriptors=stdio.command_ends)
         # The session's ends stay open. The shim has its own copies of the command's ends.
         session_files.pop_all()

@@ -117,7 +117,7 @@ class LogReader:
         """Open the log's files, oldest first; with `after`, only the newer ones."""
         files: list[BinaryIO] = []
         # Newest first, so that a concurrent rotation yields a duplicate instead of a gap.
-        for path in self._paths():
+        for path in self._paths_newest_first():
             try:
                 file = path.open("rb")
             except FileNotFoundError:
@@ -131,8 +131,8 @@ class LogReader:
                 files.append(file)
         return files[::-1]
 
-    def _paths(self) -> list[Path]:
-        """Return the candidate paths of the log's files, newest first."""
+    def _paths_newest_first(self) -> list[Path]:
+        """Return the paths that the log's files may have."""
         oldest_age = 0
         for name in names_in(self._path.parent):
             stem, _, suffix = name.partition(".")

@@ -73,10 +73,10 @@ FLAGS: Final = {
 # Attributes of a libseccomp filter, and the value that selects a binary search
 ATTRIBUTE_NO_NEW_PRIVILEGES = 3
 ATTRIBUTE_OPTIMIZE = 8
-BINARY_TREE = 2
+OPTIMIZE_BINARY_TREE = 2
 
 UNKNOWN_CALL = -1
-ARM_PRIVATE_CALLS = 0xF0000
+FIRST_ARM_PRIVATE_CALL = 0xF0000
 """The first number of ARM's private system calls. The numbers of x32 are higher still.
 
 Below it are the ordinary calls, where a higher number means a newer call.
@@ -131,12 +131,14 @@ def _load_library() -> ctypes.CDLL:
 def _compile_profile(
     library: ctypes.CDLL, profile: JsonObject, capabilities: frozenset[str]
 ) -> bytes:
-    default_action = _action(profile["defaultAction"], profile.get("defaultErrnoRet", errno.EPERM))
+    default_action = _encode_action(
+        profile["defaultAction"], profile.get("defaultErrnoRet", errno.EPERM)
+    )
     machine = MACHINES[os.uname().machine]
     rules = profile.get("syscalls") or ()
     with closing(_FilterBuilder(library, machine, default_action)) as builder:
         for rule in rules:
-            action = _action(rule["action"], rule.get("errnoRet", errno.EPERM))
+            action = _encode_action(rule["action"], rule.get("errnoRet", errno.EPERM))
             # libseccomp refuses a rule that has the default action.
             if action == default_action or not _applies(rule, machine, capabilities):
                 continue
@@ -158,7 +160,7 @@ class _FilterBuilder:
         for architecture in machine.other_architectures:
             library.seccomp_arch_add(self._context, ctypes.c_uint32(architecture))
         library.seccomp_attr_set(self._context, ATTRIBUTE_NO_NEW_PRIVILEGES, 0)
-        library.seccomp_attr_set(self._context, ATTRIBUTE_OPTIMIZE, BINARY_TREE)
+        library.seccomp_attr_set(self._context, ATTRIBUTE_OPTIMIZE, OPTIMIZE_BINARY_TREE)
 
     def add_rule(self, call_name: str, comparisons: Sequence[bytes], action: int) -> None:
         """Take an action for a call whose arguments pass all the comparisons."""
@@ -184,7 +186,7 @@ class _FilterBuilder:
         self._library.seccomp_release(self._context)
 
 
-def _action(name: str, error_number: int) -> int:
+def _encode_action(name: str, error_number: int) -> int:
     if name not in ACTIONS:
         raise ValueError(f"seccomp action {name} is not supported, only {', '.join(ACTIONS)}")
     if name == "SCMP_ACT_ERRNO":
@@ -215,8 +217,9 @@ def _alternatives(comparisons: Sequence[JsonObject]) -> list[list[bytes]]:
     As in runc, all must hold, but one is enough if an argument is compared more than once.
     """
     encoded = [_encode_comparison(comparison) for comparison in comparisons]
-    arguments = {comparison["index"] for comparison in comparisons}
-    if len(arguments) < len(comparisons):
+    argument_indexes = {comparison["index"] for comparison in comparisons}
+    repeats_an_argument = len(argument_indexes) < len(comparisons)
+    if repeats_an_argument:
         return [[comparison] for comparison in encoded]
     return [encoded]
 
@@ -244,18 +247,21 @@ def _newer_calls_guard(
     architectures = {library.seccomp_arch_native(), *machine.other_architectures} - {ARCH_X32}
     program = []
     for architecture in sorted(architectures):
-        token = ctypes.c_uint32(architecture)
-        numbers = [library.seccomp_syscall_resolve_name_arch(token, name) for name in names]
-        ordinary_numbers = [number for number in numbers if 0 <= number < ARM_PRIVATE_CALLS]
+        architecture_id = ctypes.c_uint32(architecture)
+        numbers = [
+            library.seccomp_syscall_resolve_name_arch(architecture_id, name) for name in names
+        ]
+        ordinary_numbers = [number for number in numbers if 0 <= number < FIRST_ARM_PRIVATE_CALL]
         if ordinary_numbers:
-            # If the architecture matches and max(ordinary_numbers) < number < ARM_PRIVATE_CALLS,
-            # return ENOSYS. Otherwise a jump skips the rest of these six instructions.
+            newest_number = max(ordinary_numbers)
+            # Return ENOSYS for this architecture's ordinary calls above `newest_number`. For any
+            # other call, a jump skips the rest of these six instructions.
             program += [
                 instruction(LOAD_WORD, ARCHITECTURE_OFFSET),
                 instruction(JUMP_IF_EQUAL, architecture, skip_unless=4),
                 instruction(LOAD_WORD, NUMBER_OFFSET),
-                instruction(JUMP_IF_GREATER, max(ordinary_numbers), skip_unless=2),
-                instruction(JUMP_IF_AT_LEAST, ARM_PRIVATE_CALLS, skip_if=1),
+                instruction(JUMP_IF_GREATER, newest_number, skip_unless=2),
+                instruction(JUMP_IF_AT_LEAST, FIRST_ARM_PRIVATE_CALL, skip_if=1),
                 instruction(RETURN, ACTIONS["SCMP_ACT_ERRNO"] | errno.ENOSYS),
             ]
     return b"".join(program)

@@ -198,24 +198,24 @@ class Spec(NamedTuple):
             return cls.parse(json.load(file))
 
     @classmethod
-    def parse(cls, tree: Mapping[str, Any]) -> Self:
+    def parse(cls, document: Mapping[str, Any]) -> Self:
         """Return the spec in the content of a `spec.json`."""
-        fields = _fields_in(tree, cls._fields)
-        fields["mode"] = MODES[tree.get("mode", PLAIN.name)]
-        mounts = tree.get("mounts", ())
-        fields["mounts"] = [Mount(**_fields_in(mount, Mount._fields)) for mount in mounts]
-        fields["labels"] = {key: tree[key] for key in tree.keys() - cls._fields}
+        fields = _non_null_fields(document, cls._fields)
+        fields["mode"] = MODES[document.get("mode", PLAIN.name)]
+        mounts = document.get("mounts", ())
+        fields["mounts"] = [Mount(**_non_null_fields(mount, Mount._fields)) for mount in mounts]
+        fields["labels"] = {key: document[key] for key in document.keys() - cls._fields}
         # Up to 0.3.0, two settings had other names.
-        fields.setdefault("ip", tree.get("pod_ip", ""))
-        if tree.get("traced"):
+        fields.setdefault("ip", document.get("pod_ip", ""))
+        if document.get("traced"):
             fields["mode"] = TRACED
         return cls(**fields)
 
     def format(self) -> dict[str, Any]:
         """Return the content of `spec.json`."""
-        tree = {**self.labels, **self._asdict(), "mode": self.mode.name}
-        del tree["labels"]
-        return tree | {"mounts": [mount._asdict() for mount in self.mounts]}
+        document = {**self.labels, **self._asdict(), "mode": self.mode.name}
+        del document["labels"]
+        return document | {"mounts": [mount._asdict() for mount in self.mounts]}
 
 
 class Started(NamedTuple):
@@ -265,5 +265,5 @@ def describe(error: Exception) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def _fields_in(tree: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:
-    return {name: tree[name] for name in names if tree.get(name) is not None}
+def _non_null_fields(document: Mapping[str, Any], names: Sequence[str]) -> dict[str, Any]:
+    return {name: document[name] for name in names if document.get(name) is not None}

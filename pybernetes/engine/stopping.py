@@ -35,21 +35,21 @@ def number_of(name: str) -> int:
 
 async def stop(container: Container, grace_s: float) -> None:
     """Stop a container if it is running, and wait until it has exited."""
-    state = container.running()
-    if state is None:
+    started = container.running()
+    if started is None:
         return
     spec = container.spec()
     stop_signal = number_of(spec.stop_signal)
     # Without a PID namespace, the other processes do not die with the first one.
     whole_group = not spec.mode.has_namespaces
     if grace_s != 0:
-        _signal_container(state, stop_signal, whole_group=whole_group)
+        _signal_container(started, stop_signal, whole_group=whole_group)
         with suppress(TimeoutError):
             async with asyncio.timeout(grace_s):
-                await wait_until_gone(state.shim)
+                await wait_until_gone(started.shim)
                 return
-    _signal_container(state, signal.SIGKILL, whole_group=whole_group)
-    await wait_until_gone(state.shim)
+    _signal_container(started, signal.SIGKILL, whole_group=whole_group)
+    await wait_until_gone(started.shim)
 
 
 def ignores_stop_signal(container: Container) -> bool:
@@ -57,10 +57,10 @@ def ignores_stop_signal(container: Container) -> bool:
 
     The first process of a PID namespace gets only the signals that it catches, blocks or waits for.
     """
-    state = container.started()
-    if state is None:
+    started = container.started()
+    if started is None:
         return False
-    status = _read_status(state.pid)
+    status = _read_status(started.pid)
     if "NSpid" not in status:  # the process has exited, or the kernel does not say
         return False
     innermost_pid = status["NSpid"].split()[-1]
@@ -70,7 +70,7 @@ def ignores_stop_signal(container: Container) -> bool:
         return False
     if _catches_or_blocks(status, number_of(container.spec().stop_signal)):
         return False
-    return not _may_wait_for_signals(state.pid)
+    return not _may_wait_for_signals(started.pid)
 
 
 def _read_status(pid: int) -> dict[str, str]:
@@ -98,12 +98,12 @@ def _may_wait_for_signals(pid: int) -> bool:
     return "sig" in kernel_function
 
 
-def _signal_container(state: Started, signal_number: int, *, whole_group: bool) -> None:
+def _signal_container(started: Started, signal_number: int, *, whole_group: bool) -> None:
     try:
-        _send_signal(state.pid, signal_number, whole_group=whole_group)
+        _send_signal(started.pid, signal_number, whole_group=whole_group)
     except PermissionError:
         # The container is in the user namespace of a process that has died. It dies with its shim.
-        _send_signal(state.shim, signal.SIGKILL, whole_group=False)
+        _send_signal(started.shim, signal.SIGKILL, whole_group=False)
 
 
 def _send_signal(pid: int, signal_number: int, *, whole_group: bool) -> None:

@@ -149,17 +149,17 @@ def _short_link(directory: Path) -> str:
 
     This also removes earlier symlinks whose directories are gone.
     """
-    import hashlib
+    import hashlib  # Linux never needs it here
 
-    links = Path(f"/tmp/pybernetes-{os.geteuid()}")  # $TMPDIR is long on macOS
-    links.mkdir(mode=0o700, exist_ok=True)
-    info = links.lstat()
+    links_directory = Path(f"/tmp/pybernetes-{os.geteuid()}")  # $TMPDIR is long on macOS
+    links_directory.mkdir(mode=0o700, exist_ok=True)
+    info = links_directory.lstat()
     if info.st_uid != os.geteuid() or info.st_mode != stat.S_IFDIR | 0o700:
-        raise OSError(errno.EPERM, "must be a private directory of this user", str(links))
-    for old_link in links.iterdir():
+        raise OSError(errno.EPERM, "must be a private directory of this user", str(links_directory))
+    for old_link in links_directory.iterdir():
         if not os.path.exists(old_link):
             old_link.unlink(missing_ok=True)
-    link = links / hashlib.sha256(os.fsencode(directory)).hexdigest()[:12]
+    link = links_directory / hashlib.sha256(os.fsencode(directory)).hexdigest()[:12]
     with suppress(FileExistsError):
         link.symlink_to(directory)
     return str(link)

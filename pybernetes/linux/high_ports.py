@@ -36,10 +36,8 @@ UNUSED_ADDRESS = "127.0.255.254"
 
 
 def is_needed() -> bool:
-    """Return whether low ports must be raised, judging by whether binding the DNS port is
-    denied.
-    """
-    return _bind_error(DNS_PORT) == errno.EACCES
+    """Return whether low ports must be raised, because this user may not bind them."""
+    return _bind_errno(DNS_PORT) == errno.EACCES
 
 
 def is_cluster_address(host: str) -> bool:
@@ -59,9 +57,8 @@ class Ports(NamedTuple):
         """Return the port of the host that stands for a nominal port."""
         if not (port and is_cluster_address(host)):
             return port
-        if self.high_ports and port < UNPRIVILEGED_PORT_START:
-            port += OFFSET
-        if is_tcp and (spare_port := self._read_link(str(port))):
+        port = self._raise_if_privileged(port)
+        if is_tcp and (spare_port := self._linked_port(str(port))):
             return spare_port
         return port
 
@@ -70,7 +67,7 @@ class Ports(NamedTuple):
         if not is_cluster_address(host):
             return port
         if port in SPARE_PORTS:
-            port = self._read_link(f"for-{port}") or port
+            port = self._linked_port(f"for-{port}") or port
         is_raised = self.high_ports and 0 < port - OFFSET < UNPRIVILEGED_PORT_START
         return port - OFFSET if is_raised else port
 
@@ -78,19 +75,23 @@ class Ports(NamedTuple):
         """Return the real port for a new TCP server, after diverting one that the host uses."""
         if not (port and is_cluster_address(host)):
             return port
-        # Only TCP ports are diverted, so `is_tcp=False` applies just the raising step.
-        undiverted_port = self.real(host, port, is_tcp=False)
-        if spare_port := self._read_link(str(undiverted_port)):
+        undiverted_port = self._raise_if_privileged(port)
+        if spare_port := self._linked_port(str(undiverted_port)):
             return spare_port
-        if _bind_error(undiverted_port) != errno.EADDRINUSE:
+        if _bind_errno(undiverted_port) != errno.EADDRINUSE:
             return undiverted_port
         return self._divert(undiverted_port)
+
+    def _raise_if_privileged(self, port: int) -> int:
+        if self.high_ports and port < UNPRIVILEGED_PORT_START:
+            return port + OFFSET
+        return port
 
     def _divert(self, port: int) -> int:
         """Assign a spare port and return it; return `port` itself if none is left."""
         os.makedirs(self.diverted_ports, exist_ok=True)
         for spare_port in SPARE_PORTS:
-            if _bind_error(spare_port):
+            if _bind_errno(spare_port):
                 continue
             # Other processes may be diverting too, so reserve the spare port before publishing it.
             reserved_for = self._claim_link(f"for-{spare_port}", port)
@@ -102,9 +103,9 @@ class Ports(NamedTuple):
         """Point a symlink to a port unless it exists, and return the port that it then has."""
         with suppress(FileExistsError):
             os.symlink(str(port), f"{self.diverted_ports}/{name}")
-        return self._read_link(name)
+        return self._linked_port(name)
 
-    def _read_link(self, name: str) -> int:
+    def _linked_port(self, name: str) -> int:
         """Return the port to which a symlink points; 0 if the symlink is missing."""
         try:
             return int(os.readlink(f"{self.diverted_ports}/{name}"))
@@ -116,10 +117,10 @@ def of(run_directory: os.PathLike[str] | None) -> Ports | None:
     """Return the port translator of a cluster; None if the cluster neither raises nor diverts."""
     if run_directory is None:
         return None
-    diverted_ports = os.path.join(run_directory, DIVERTED)
-    high_ports = os.path.exists(os.path.join(run_directory, MARKER))
-    if high_ports or os.path.exists(diverted_ports):
-        return Ports(diverted_ports, high_ports)
+    diverted_directory = os.path.join(run_directory, DIVERTED)
+    raises_ports = os.path.exists(os.path.join(run_directory, MARKER))
+    if raises_ports or os.path.exists(diverted_directory):
+        return Ports(diverted_directory, raises_ports)
     return None
 
 
@@ -143,7 +144,7 @@ class Socket(socket.socket):
         return host, self._ports.real(host, port, is_tcp=self.type == socket.SOCK_STREAM)
 
 
-def _bind_error(port: int) -> int:
+def _bind_errno(port: int) -> int:
     """Return why a server could not bind a TCP port of an address that nobody uses; 0 if it can."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -138,33 +138,44 @@ def copy_mount(
     path: str,
     attributes: int = 0,
     *,
-    top: int = 0,
-    deep: bool = True,
+    top_attributes: int = 0,
+    recursive: bool = True,
     propagation: int = MS.PRIVATE,
     userns: str = "",
 ) -> int:
     """Clone a path as a detached mount, and return its descriptor for `put_mount`.
 
-    Submounts are included if `deep`. `attributes` and `top` are combinations of MS.RDONLY, NOSUID,
-    NODEV and NOEXEC: `attributes` is set on the whole tree, `top` only on its top mount. `userns`
-    is the path of a user namespace; the mount is then ID-mapped so that files keep their IDs in
-    that namespace.
+    The attributes are combinations of MS.RDONLY, NOSUID, NODEV and NOEXEC. `attributes` apply to
+    the whole tree, and `top_attributes` only to its top mount.
+
+    `userns` is the path of a user namespace. The mount is then ID-mapped, so that files keep their
+    IDs in that namespace.
     """
-    action = f"mounting {path}"
-    recursion = AT_RECURSIVE if deep else 0
+    error_prefix = f"mounting {path}"
+    recursion = AT_RECURSIVE if recursive else 0
     flags = OPEN_TREE_CLONE | os.O_CLOEXEC | recursion
-    tree = checked(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags), action)
+    tree_fd = checked(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags), error_prefix)
     changes = _MountAttributes(attr_set=attributes, propagation=propagation)
     with ExitStack() as stack:
         if userns:
             namespace = stack.enter_context(open(userns, "rb"))
             changes.userns_fd = namespace.fileno()
             changes.attr_set |= MOUNT_ATTR_IDMAP
-            action += " with ID mapping, which each file system in it must support"
-        _set_attributes(changes, at=tree, flags=AT_EMPTY_PATH | recursion, action=action)
-    if top:
-        _set_attributes(_MountAttributes(attr_set=top), at=tree, flags=AT_EMPTY_PATH, action=action)
-    return tree
+            error_prefix += " with ID mapping, which each file system in it must support"
+        _set_attributes(
+            changes,
+            directory_fd=tree_fd,
+            flags=AT_EMPTY_PATH | recursion,
+            error_prefix=error_prefix,
+        )
+    if top_attributes:
+        _set_attributes(
+            _MountAttributes(attr_set=top_attributes),
+            directory_fd=tree_fd,
+            flags=AT_EMPTY_PATH,
+            error_prefix=error_prefix,
+        )
+    return tree_fd
 
 
 @contextmanager
@@ -177,33 +188,39 @@ def opened_mount_point(target: str) -> Iterator[int]:
         os.close(mount_point)
 
 
-def put_mount(tree: int, target: str) -> None:
+def put_mount(tree_fd: int, target: str) -> None:
     """Attach a mount returned by `copy_mount`, and close its descriptor."""
-    with opened_mount_point(target) as mount_point:
-        put_mount_at(tree, mount_point, target)
+    with opened_mount_point(target) as mount_point_fd:
+        put_mount_at(tree_fd, mount_point_fd, target)
 
 
-def put_mount_at(tree: int, mount_point: int, target: str) -> None:
+def put_mount_at(tree_fd: int, mount_point_fd: int, target: str) -> None:
     """Like `put_mount`, on an opened mount point. `target` names it in an error."""
     flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
-    result = libc.syscall(SYS_MOVE_MOUNT, tree, b"", mount_point, b"", flags)
+    result = libc.syscall(SYS_MOVE_MOUNT, tree_fd, b"", mount_point_fd, b"", flags)
     checked(result, f"mounting on {target}")
-    os.close(tree)
+    os.close(tree_fd)
 
 
 def make_read_only(target: AnyPath) -> None:
     """Make a mount and its submounts read-only."""
     changes = _MountAttributes(attr_set=MS.RDONLY)
-    _set_attributes(changes, path=target, flags=AT_RECURSIVE, action=f"remounting {target}")
+    _set_attributes(changes, path=target, flags=AT_RECURSIVE, error_prefix=f"remounting {target}")
 
 
 def _set_attributes(
-    changes: _MountAttributes, *, at: int = AT_FDCWD, path: AnyPath = "", flags: int, action: str
+    changes: _MountAttributes,
+    *,
+    directory_fd: int = AT_FDCWD,
+    path: AnyPath = "",
+    flags: int,
+    error_prefix: str,
 ) -> None:
-    """Call mount_setattr. `action` is the start of an error's text."""
+    """Call mount_setattr."""
     pointer = ctypes.byref(changes)
     size = ctypes.sizeof(changes)
-    checked(libc.syscall(SYS_MOUNT_SETATTR, at, os.fsencode(path), flags, pointer, size), action)
+    result = libc.syscall(SYS_MOUNT_SETATTR, directory_fd, os.fsencode(path), flags, pointer, size)
+    checked(result, error_prefix)
 
 
 @contextmanager
@@ -254,16 +271,17 @@ def below(directory: AnyPath) -> list[Mounted]:
 
 def _parse_mountinfo(line: bytes) -> Mounted:
     """Parse one line. Source: proc_pid_mountinfo(5)."""
-    of_mount, _, of_file_system = line.partition(b" - ")
-    _id, _parent, _device, _root, path, _options, *optional_fields = of_mount.split(b" ")
-    kind, _source, options = os.fsdecode(of_file_system).rstrip().split(" ")
+    mount_fields, _, file_system_fields = line.partition(b" - ")
+    _id, _parent, _device, _root, path, _mount_options, *optional_fields = mount_fields.split(b" ")
+    file_system_text = os.fsdecode(file_system_fields).rstrip()
+    file_system_type, _source, file_system_options = file_system_text.split(" ")
     if b"\\" in path:  # separator characters are escaped as octal
         path = path.decode("unicode_escape").encode("latin-1")
     tags = {field.partition(b":")[0] for field in optional_fields}
     return Mounted(
         path=os.fsdecode(path),
-        type=kind,
-        options=options,
+        type=file_system_type,
+        options=file_system_options,
         is_shared=b"shared" in tags,
         is_slave=b"master" in tags,
     )

@@ -7,7 +7,7 @@ A message has a netlink header (NLMSGHDR), a fixed header for a link, an address
 then attributes, each with its length, type and value. A link is a network interface.
 
 A route may have an `owner`: a number by which its creator finds it again after a crash. It is
-stored as the route's metric (RTA_PRIORITY), and 0 means no owner.
+stored as the route's metric (RTA_PRIORITY).
 
 Source: linux/netlink.h, rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
 """
@@ -83,6 +83,7 @@ RTN_UNICAST = 1
 RTN_LOCAL = 2
 RTN_BROADCAST = 3
 RTN_THROW = 9
+NO_OWNER: Final = 0
 PREFIX_BITS_MIN: Final = 8
 """`specific_routes` treats a route with a shorter prefix as a default route.
 
@@ -143,21 +144,21 @@ class Netlink:
 
     def index(self, name: str) -> int | None:
         """Return the index of a link; None if it does not exist."""
-        link = self._find_link(name)
-        if link is None:
+        header = self._read_link_header(name)
+        if header is None:
             return None
-        _family, _type, index, _flags, _change = link
+        _family, _type, index, _flags, _change = header
         return index
 
     def is_up(self, name: str) -> bool:
         """Whether a link of this name exists and is up."""
-        link = self._find_link(name)
-        if link is None:
+        header = self._read_link_header(name)
+        if header is None:
             return False
-        _family, _type, _index, flags, _change = link
+        _family, _type, _index, flags, _change = header
         return bool(flags & IFF_UP)
 
-    def _find_link(self, name: str) -> tuple[int, ...] | None:
+    def _read_link_header(self, name: str) -> tuple[int, ...] | None:
         """Return a link's IFINFOMSG fields from one request, as it may be deleted at any time."""
         try:
             (response,) = self._request(
@@ -217,17 +218,11 @@ class Netlink:
         `name` is the interface on the bridge, `peer` the one inside; neither is up yet. Raises
         FileExistsError.
         """
-        inside = (
-            _link_header()
-            + _text_attribute(IFLA_IFNAME, peer)
-            + attribute(IFLA_ADDRESS, hardware_address)
-        )
+        inside = _link_header() + _text_attribute(IFLA_IFNAME, peer)
+        inside += attribute(IFLA_ADDRESS, hardware_address)
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
-        outside = (
-            _link_header()
-            + _text_attribute(IFLA_IFNAME, name)
-            + number_attribute(IFLA_MASTER, bridge)
-        )
+        outside = _link_header() + _text_attribute(IFLA_IFNAME, name)
+        outside += number_attribute(IFLA_MASTER, bridge)
         veth = _link_info("veth", attribute(VETH_INFO_PEER, inside))
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, outside + veth)
 
@@ -273,13 +268,13 @@ class Netlink:
 
     def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
         """Add a default route through a gateway. Raises FileExistsError."""
-        body = _route_header(prefix_bits=0, protocol=RTPROT_STATIC) + _route_mtu(mtu_bytes)
+        body = _route_header(prefix_bits=0, protocol=RTPROT_STATIC) + _mtu_attribute(mtu_bytes)
         self.change(RTM_NEWROUTE, CREATE_EXCLUSIVE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
         """Lower the MTU of the route to a link's own network, but not that of the link."""
         body = _route_header(network.prefixlen, protocol=RTPROT_KERNEL, scope=RT_SCOPE_LINK)
-        body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
+        body += attribute(RTA_DST, network.network_address.packed) + _mtu_attribute(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
     def add_link_route(self, index: int, network: IPv4Network) -> None:
@@ -289,7 +284,7 @@ class Netlink:
         flags = NLM_F_CREATE | NLM_F_REPLACE
         self.change(RTM_NEWROUTE, flags, body + number_attribute(RTA_OIF, index))
 
-    def add_route(self, network: IPv4Network, hop: NextHop, owner: int = 0) -> None:
+    def add_route(self, network: IPv4Network, hop: NextHop, owner: int = NO_OWNER) -> None:
         """Add or replace a route to a network through a gateway. `routes` lists it.
 
         A route with an `owner` goes into the kernel's local table instead of the main one. There it
@@ -299,57 +294,59 @@ class Netlink:
         body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
         self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
 
-    def remove_route(self, network: IPv4Network, owner: int = 0) -> None:
+    def remove_route(self, network: IPv4Network, owner: int = NO_OWNER) -> None:
         """Undo `add_route`; ESRCH if the route does not exist."""
         self.change(RTM_DELROUTE, 0, _route_body(network, owner))
 
-    def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
+    def routes(self, owner: int = NO_OWNER) -> dict[IPv4Network, NextHop]:
         """Return all routes that `add_route` created for an owner, in any process."""
-        route_table = {}
+        next_hops = {}
         for response in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(response)
-            if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
+            _, prefix, _, _, table, protocol, _, route_type, flags = RTMSG.unpack_from(response)
+            if (table, protocol, route_type) == (_table_for(owner), RTPROT_OURS, RTN_UNICAST):
                 attributes = attributes_in(response[RTMSG.size :])
                 if number_in(attributes, RTA_PRIORITY) == owner:
                     link = number_in(attributes, RTA_OIF) if flags & RTNH_F_ONLINK else 0
                     network = IPv4Network((attributes[RTA_DST], prefix))
                     gateway = IPv4Address(attributes[RTA_GATEWAY])
-                    route_table[network] = NextHop(gateway, link)
-        return route_table
+                    next_hops[network] = NextHop(gateway, link)
+        return next_hops
 
-    def own_network(self, network: IPv4Network, owner: int = 0) -> None:
+    def own_network(self, network: IPv4Network, owner: int = NO_OWNER) -> None:
         """Add a local route, which makes all addresses of a network this host's. Idempotent."""
         flags = NLM_F_CREATE | NLM_F_REPLACE
         self.change(RTM_NEWROUTE, flags, self._local_route(network, owner))
 
-    def disown_network(self, network: IPv4Network, owner: int = 0) -> None:
+    def disown_network(self, network: IPv4Network, owner: int = NO_OWNER) -> None:
         """Undo `own_network`; ESRCH if the route does not exist."""
         self.change(RTM_DELROUTE, 0, self._local_route(network, owner))
 
     def local_networks(self) -> list[tuple[IPv4Network, int]]:
-        """Return all addresses and networks of this host, each with its owner, or 0."""
+        """Return all addresses and networks of this host, each with its owner or NO_OWNER."""
         networks = []
         for response in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(response)
-            if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
+            _, prefix, _, _, table, protocol, _, route_type, _ = RTMSG.unpack_from(response)
+            if (table, route_type) == (RT_TABLE_LOCAL, RTN_LOCAL):
                 attributes = attributes_in(response[RTMSG.size :])
-                owner = number_in(attributes, RTA_PRIORITY) if protocol == RTPROT_OURS else 0
+                is_ours = protocol == RTPROT_OURS
+                owner = number_in(attributes, RTA_PRIORITY) if is_ours else NO_OWNER
                 network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
                 networks.append((network, owner))
         return networks
 
     def specific_routes(self) -> list[Route]:
         """Return the routes of all tables, without default routes and the host's own addresses."""
-        route_list = []
+        routes = []
         for response in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, _, protocol, _, kind, _ = RTMSG.unpack_from(response)
-            if prefix >= PREFIX_BITS_MIN and kind not in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW):
+            _, prefix, _, _, _, protocol, _, route_type, _ = RTMSG.unpack_from(response)
+            is_skipped_type = route_type in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW)
+            if prefix >= PREFIX_BITS_MIN and not is_skipped_type:
                 attributes = attributes_in(response[RTMSG.size :])
                 network = IPv4Network((attributes[RTA_DST], prefix))
                 table = number_in(attributes, RTA_TABLE)
                 link = number_in(attributes, RTA_OIF)
-                route_list.append(Route(network, table, link, protocol == RTPROT_OURS))
-        return route_list
+                routes.append(Route(network, table, link, is_ours=protocol == RTPROT_OURS))
+        return routes
 
     def link_to(self, address: IPv4Address) -> int:
         """Return the link that the rules and routes choose for an address. Raises OSError."""
@@ -357,9 +354,9 @@ class Netlink:
         (response,) = self._request(RTM_GETROUTE, 0, body)
         return number_in(attributes_in(response[RTMSG.size :]), RTA_OIF)
 
-    def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
+    def dump(self, message_type: int, family: int = socket.AF_INET) -> list[bytes]:
         """Return all routes, rules or neighbors. Each starts with a header of RTMSG's size."""
-        responses = self._request(kind, NLM_F_DUMP, _query_header(family))
+        responses = self._request(message_type, NLM_F_DUMP, _query_header(family))
         # The first byte is the family. gVisor sends the entries of all families.
         return [response for response in responses if response[0] == family]
 
@@ -371,29 +368,29 @@ class Netlink:
             protocol=RTPROT_OURS if owner else RTPROT_STATIC,
             table=RT_TABLE_LOCAL,
             scope=RT_SCOPE_HOST,
-            kind=RTN_LOCAL,
+            route_type=RTN_LOCAL,
         )
         body += attribute(RTA_DST, network.network_address.packed)
         return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
-    def change(self, kind: int, flags: int, body: bytes) -> None:
+    def change(self, message_type: int, flags: int, body: bytes) -> None:
         """Send a change request and wait for the kernel's acknowledgement."""
-        self._request(kind, flags | NLM_F_ACK, body)
+        self._request(message_type, flags | NLM_F_ACK, body)
 
-    def _request(self, kind: int, flags: int, body: bytes) -> list[bytes]:
+    def _request(self, request_type: int, flags: int, body: bytes) -> list[bytes]:
         """Send one request; return the response payloads without headers. Raises OSError."""
         size = NLMSGHDR.size + len(body)
-        self._socket.send(NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, 0, 0) + body)
+        self._socket.send(NLMSGHDR.pack(size, request_type, flags | NLM_F_REQUEST, 0, 0) + body)
         replies: list[bytes] = []
         while True:
-            for message_type, response in messages_in(self._socket.recv(RESPONSE_BYTES_MAX)):
+            for message_type, payload in messages_in(self._socket.recv(RESPONSE_BYTES_MAX)):
                 if message_type == NLMSG_ERROR:
-                    (code,) = NLMSGERR.unpack_from(response)
+                    (code,) = NLMSGERR.unpack_from(payload)
                     if code:
                         raise OSError(-code, os.strerror(-code))
                 if message_type in (NLMSG_ERROR, NLMSG_DONE):
                     return replies
-                replies.append(response)
+                replies.append(payload)
             # A plain query has a single reply, with no acknowledgement or NLMSG_DONE after it.
             if not flags & (NLM_F_ACK | NLM_F_DUMP):
                 return replies
@@ -402,8 +399,8 @@ class Netlink:
 def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type and payload of each message in a datagram."""
     while data:
-        size, kind, _, _, _ = NLMSGHDR.unpack_from(data)
-        yield kind, data[NLMSGHDR.size : size]
+        size, message_type, _, _, _ = NLMSGHDR.unpack_from(data)
+        yield message_type, data[NLMSGHDR.size : size]
         data = data[_align_up(size) :]
 
 
@@ -411,15 +408,15 @@ def attributes_in(data: bytes) -> Mapping[int, bytes]:
     """Parse the attributes that follow a message's header."""
     attributes = {}
     while data:
-        size, kind = RTATTR.unpack_from(data)
-        attributes[kind] = data[RTATTR.size : size]
+        size, type_id = RTATTR.unpack_from(data)
+        attributes[type_id] = data[RTATTR.size : size]
         data = data[_align_up(size) :]
     return attributes
 
 
-def number_in(attributes: Mapping[int, bytes], kind: int) -> int:
+def number_in(attributes: Mapping[int, bytes], type_id: int) -> int:
     """Return the number that an attribute holds; 0 if it is missing."""
-    return int.from_bytes(attributes.get(kind, b""), sys.byteorder)
+    return int.from_bytes(attributes.get(type_id, b""), sys.byteorder)
 
 
 def _align_up(size: int) -> int:
@@ -427,19 +424,19 @@ def _align_up(size: int) -> int:
     return -(-size // ALIGNMENT) * ALIGNMENT
 
 
-def attribute(kind: int, value: bytes) -> bytes:
+def attribute(type_id: int, value: bytes) -> bytes:
     """Return one attribute of a message, padded."""
     size = RTATTR.size + len(value)
-    return RTATTR.pack(size, kind) + value + bytes(_align_up(size) - size)
+    return RTATTR.pack(size, type_id) + value + bytes(_align_up(size) - size)
 
 
-def _text_attribute(kind: int, value: str) -> bytes:
-    return attribute(kind, value.encode() + b"\0")
+def _text_attribute(type_id: int, value: str) -> bytes:
+    return attribute(type_id, value.encode() + b"\0")
 
 
-def number_attribute(kind: int, value: int) -> bytes:
+def number_attribute(type_id: int, value: int) -> bytes:
     """Return an attribute that holds a 32-bit number."""
-    return attribute(kind, struct.pack("=I", value))
+    return attribute(type_id, struct.pack("=I", value))
 
 
 def _link_header(index: int = 0, *, is_up: bool = False) -> bytes:
@@ -452,7 +449,7 @@ def _link_info(link_kind: str, data: bytes = b"") -> bytes:
     return attribute(IFLA_LINKINFO, _text_attribute(IFLA_INFO_KIND, link_kind) + info_data)
 
 
-def _table(owner: int) -> int:
+def _table_for(owner: int) -> int:
     return RT_TABLE_LOCAL if owner else RT_TABLE_MAIN
 
 
@@ -462,11 +459,11 @@ def _route_header(
     protocol: int,
     table: int = RT_TABLE_MAIN,
     scope: int = RT_SCOPE_UNIVERSE,
-    kind: int = RTN_UNICAST,
+    route_type: int = RTN_UNICAST,
     flags: int = 0,
 ) -> bytes:
     """Return the RTMSG of an IPv4 route for any source and TOS."""
-    return RTMSG.pack(socket.AF_INET, prefix_bits, 0, 0, table, protocol, scope, kind, flags)
+    return RTMSG.pack(socket.AF_INET, prefix_bits, 0, 0, table, protocol, scope, route_type, flags)
 
 
 def _query_header(family: int, prefix_bits: int = 0) -> bytes:
@@ -475,12 +472,13 @@ def _query_header(family: int, prefix_bits: int = 0) -> bytes:
 
 
 def _route_body(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
-    body = _route_header(network.prefixlen, protocol=RTPROT_OURS, table=_table(owner), flags=flags)
+    table = _table_for(owner)
+    body = _route_header(network.prefixlen, protocol=RTPROT_OURS, table=table, flags=flags)
     body += attribute(RTA_DST, network.network_address.packed)
     return body + number_attribute(RTA_PRIORITY, owner)
 
 
-def _route_mtu(mtu_bytes: int) -> bytes:
+def _mtu_attribute(mtu_bytes: int) -> bytes:
     return attribute(RTA_METRICS, number_attribute(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
 
 

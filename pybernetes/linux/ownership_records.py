@@ -1,8 +1,10 @@
 """Records a file's owner and mode in an extended attribute, for users who cannot chown.
 
 The format is that of containers/storage and fuse-overlayfs: `UID:GID:MODE`, with an octal mode.
-The file's real mode then lets its real owner read and write it. Linux allows such attributes only
-on regular files and directories.
+Linux allows such attributes only on regular files and directories.
+
+A file with a record has two modes. Containers see the *recorded mode*. The kernel enforces the
+*host mode*, which always lets the file's owner on the host read and write it.
 """
 
 import errno
@@ -21,7 +23,7 @@ NO_ID = 0xFFFFFFFF
 """(uid_t) -1, which no user or group can have. As an argument, it leaves an ID unchanged."""
 PERMISSION_BITS = 0o7777
 EXECUTE_BITS = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
-ATTRIBUTE_UNAVAILABLE = (errno.ENODATA, errno.ENOTSUP, errno.EACCES)
+NO_ATTRIBUTE_ERRNOS = (errno.ENODATA, errno.ENOTSUP, errno.EACCES)
 """The errors of getxattr(2) after which a file counts as not having the attribute."""
 _OWNER_READ_WRITE = stat.S_IRUSR | stat.S_IWUSR
 
@@ -34,75 +36,78 @@ class Ownership(NamedTuple):
     uid: int
     gid: int
     mode: int
-    """As st_mode, with the file's type."""
+    """The recorded mode. Like st_mode, it includes the file's type."""
 
     def format(self) -> bytes:
         """Return the value of the attribute STAT."""
         return b"%d:%d:%04o" % (self.uid, self.gid, stat.S_IMODE(self.mode))
 
 
-def can_have_record(mode: int) -> bool:
+def can_have_record(st_mode: int) -> bool:
     """Return whether Linux allows `user.` attributes on a file with this st_mode."""
-    return stat.S_ISREG(mode) or stat.S_ISDIR(mode)
+    return stat.S_ISREG(st_mode) or stat.S_ISDIR(st_mode)
 
 
-def real_mode(recorded_mode: int) -> int:
-    """Return the st_mode that a file with this recorded mode has on the host.
-
-    The real owner always gets full access. If the recorded owner may not search a directory, the
-    bits of the group and the others are cleared. So a real mode that lets the group and the others
-    search proves that everyone may, and a permission check need not read the record.
-    """
+def host_mode_for(recorded_mode: int) -> int:
+    """Return the st_mode that a file with this recorded mode has on the host."""
     if stat.S_ISDIR(recorded_mode):
+        host_mode = recorded_mode | stat.S_IRWXU
         if not recorded_mode & stat.S_IXUSR:
-            recorded_mode &= ~(stat.S_IRWXG | stat.S_IRWXO)
-        return recorded_mode | stat.S_IRWXU
+            # Path lookups save time: if the host mode lets the group and the others search a
+            # directory, they assume that everyone may, and do not read the record. This directory's
+            # owner may not search it, so clear those bits to make lookups read the record.
+            host_mode &= ~(stat.S_IRWXG | stat.S_IRWXO)
+        return host_mode
     if recorded_mode & EXECUTE_BITS:
         return recorded_mode | stat.S_IRWXU
     return recorded_mode | _OWNER_READ_WRITE
 
 
-def parse(value: bytes, mode: int) -> Ownership | None:
-    """Parse the record of a file whose real st_mode is `mode`; None if it is malformed."""
+def parse(value: bytes, host_mode: int) -> Ownership | None:
+    """Parse a file's record; None if it is malformed."""
     try:
-        uid_text, gid_text, mode_text = value.split(b":")[:3]
+        uid_text, gid_text, permissions_text = value.split(b":")[:3]
         uid = int(uid_text)
         gid = int(gid_text)
-        recorded_mode = stat.S_IFMT(mode) | (int(mode_text, 8) & PERMISSION_BITS)
+        permissions = int(permissions_text, 8) & PERMISSION_BITS
     except ValueError:
         return None
     if not (0 <= uid < NO_ID and 0 <= gid < NO_ID):
         return None
-    if real_mode(recorded_mode) != mode:
+    recorded_mode = stat.S_IFMT(host_mode) | permissions
+    if host_mode_for(recorded_mode) != host_mode:
         # A program that is unaware of records has called chmod, so the recorded mode is stale.
-        return Ownership(uid, gid, mode)
+        return Ownership(uid, gid, host_mode)
     return Ownership(uid, gid, recorded_mode)
 
 
-def read(file: PathOrDescriptor, mode: int) -> Ownership | None:
-    """Return the record, if any, of a file whose real st_mode is `mode`. Raises OSError."""
-    if not can_have_record(mode):
+def read(file: PathOrDescriptor, host_mode: int) -> Ownership | None:
+    """Return a file's record, if it has one. Raises OSError."""
+    if not can_have_record(host_mode):
         return None
     try:
-        return parse(os.getxattr(file, STAT), mode)
+        return parse(os.getxattr(file, STAT), host_mode)
     except OSError as error:
-        if error.errno not in ATTRIBUTE_UNAVAILABLE:
+        if error.errno not in NO_ATTRIBUTE_ERRNOS:
             raise
         return None
 
 
-def write(file: PathOrDescriptor, ownership: Ownership, mode: int = 0) -> bool:
+def write(
+    file: PathOrDescriptor, ownership: Ownership, *, current_host_mode: int | None = None
+) -> bool:
     """Record an owner and a mode. Raises OSError.
 
-    `mode` is the file's current real st_mode, or 0 if it is unknown. Passing it may save a chmod.
+    Passing `current_host_mode` may save a chmod.
 
     Return False if the file or its file system cannot have a record. In that case, `ownership.mode`
-    becomes the real mode, except on a symbolic link.
+    becomes the host mode, except on a symbolic link.
     """
     if can_have_record(ownership.mode):
-        new_real_mode = real_mode(ownership.mode)
-        if mode != new_real_mode:  # first, because setting an attribute needs write permission
-            os.chmod(file, new_real_mode)
+        new_host_mode = host_mode_for(ownership.mode)
+        # The chmod comes first, because setting an attribute needs write permission.
+        if current_host_mode != new_host_mode:
+            os.chmod(file, new_host_mode)
         try:
             os.setxattr(file, STAT, ownership.format())
         except OSError as error:

@@ -17,7 +17,7 @@ PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
 POLL_INTERVAL_MS_MAX: Final = 200
 """Without pidfds, how late the exit of a process that is not a child may be noticed."""
-_START_TIME: Final = 18
+_START_TIME_INDEX: Final = 18
 """The index of `starttime` among the fields of /proc/PID/stat that follow the state."""
 
 
@@ -46,7 +46,7 @@ def start_time(pid: int) -> str | None:
         return None
     # The format is `PID (NAME) STATE ...`, and NAME may contain anything. State Z is a zombie.
     state, *rest = stat.rpartition(")")[2].split()
-    return None if state == "Z" else rest[_START_TIME]
+    return None if state == "Z" else rest[_START_TIME_INDEX]
 
 
 def thread_states(pid: int) -> set[str]:
@@ -74,10 +74,12 @@ def _identity_and_state(pid: int) -> tuple[str | None, str]:
         process = psutil.Process(pid)
         state = {"zombie": "Z", "stopped": "T"}.get(process.status(), "R")
     except psutil.NoSuchProcess as error:
-        return None, "Z" if isinstance(error, psutil.ZombieProcess) else ""
+        is_zombie = isinstance(error, psutil.ZombieProcess)
+        return None, ("Z" if is_zombie else "")
     # psutil hashes the pid and the kernel's start time. `create_time()` would not do, because its
     # result changes when the clock is set.
-    return None if state == "Z" else str(hash(process)), state
+    identity = None if state == "Z" else str(hash(process))
+    return identity, state
 
 
 def command_lines() -> Iterator[str]:
@@ -154,10 +156,10 @@ def _watch_in_thread(pid: int) -> int:
     def watch() -> None:
         if not _wait_for_child(pid):
             # Poll the process until it exits, or until the caller closes its end of the pipe.
-            closed = select.poll()
+            pipe_poll = select.poll()
             wait_ms = 1
-            closed.register(write_end, select.POLLERR)
-            while is_running() and not closed.poll(wait_ms):
+            pipe_poll.register(write_end, select.POLLERR)
+            while is_running() and not pipe_poll.poll(wait_ms):
                 wait_ms = min(2 * wait_ms, POLL_INTERVAL_MS_MAX)
         with suppress(BrokenPipeError):
             os.write(write_end, b".")  # closing is not enough: forks have copies

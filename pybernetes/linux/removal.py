@@ -76,9 +76,9 @@ class _Removal:
     def __init__(self) -> None:
         self._levels: list[_Level] = []
         """The directories from the top of the tree down to the one that is being emptied."""
-        self._current: int | None = None
+        self._directory_fd: int | None = None
         """The descriptor of the last of `_levels`; None while there is none."""
-        self._name = ""
+        self._entry_name = ""
         """The entry of that level that is being removed."""
 
     def run(self, top: str) -> None:
@@ -91,28 +91,28 @@ class _Removal:
                     self._leave()
         except OSError as error:
             names = [level.name for level in self._levels]
-            error.filename = "/".join([*names, self._name])
-            if error.errno == errno.EBUSY and not self._name.startswith(NFS_OPEN_FILE_PREFIX):
+            error.filename = "/".join([*names, self._entry_name])
+            if error.errno == errno.EBUSY and not self._entry_name.startswith(NFS_OPEN_FILE_PREFIX):
                 raise ForeignMountError([error.filename]) from None
             raise
 
     def close(self) -> None:
-        self._move_to(None)
+        self._replace_directory_fd(None)
 
     def _visit(self, name: str) -> None:
         """Remove an entry of the current directory, or enter it if it has entries itself."""
-        self._name = name
+        self._entry_name = name
         with suppress(FileNotFoundError):  # another process is removing it too
-            mode = os.lstat(name, dir_fd=self._current).st_mode
+            mode = os.lstat(name, dir_fd=self._directory_fd).st_mode
             if not stat.S_ISDIR(mode):
-                os.unlink(name, dir_fd=self._current)
+                os.unlink(name, dir_fd=self._directory_fd)
             elif not self._remove_if_empty(name):
                 self._enter(name)
 
     def _remove_if_empty(self, name: str) -> bool:
         """Return whether a directory was removed. Raises OSError with EBUSY on a mount point."""
         try:
-            os.rmdir(name, dir_fd=self._current)
+            os.rmdir(name, dir_fd=self._directory_fd)
         except OSError as error:
             if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
                 return False
@@ -121,10 +121,10 @@ class _Removal:
 
     def _enter(self, name: str) -> None:
         try:
-            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._current)
+            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._directory_fd)
         except PermissionError:
-            os.chmod(name, stat.S_IRWXU, dir_fd=self._current)
-            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._current)
+            os.chmod(name, stat.S_IRWXU, dir_fd=self._directory_fd)
+            directory = os.open(name, DIRECTORY_FLAGS, dir_fd=self._directory_fd)
         try:
             # Try rmdir again: it raises EBUSY if something was mounted here just before the open. A
             # later mount is harmless, because the descriptor keeps referring to this directory.
@@ -134,24 +134,24 @@ class _Removal:
             if info.st_mode & stat.S_IRWXU != stat.S_IRWXU:
                 os.fchmod(directory, stat.S_IRWXU)
             self._levels.append(_Level(name, info, remaining=os.listdir(directory)))
-            self._move_to(os.dup(directory))
+            self._replace_directory_fd(os.dup(directory))
         finally:
             os.close(directory)
 
     def _leave(self) -> None:
         """Go up from the directory that has been emptied, and remove it."""
-        self._name = self._levels.pop().name
+        self._entry_name = self._levels.pop().name
         if self._levels:
-            parent = os.open("..", DIRECTORY_FLAGS, dir_fd=self._current)
-            self._move_to(parent)
+            parent = os.open("..", DIRECTORY_FLAGS, dir_fd=self._directory_fd)
+            self._replace_directory_fd(parent)
             if not os.path.samestat(os.fstat(parent), self._levels[-1].info):
                 raise OSError(errno.ESTALE, "moved or covered by a mount during its removal")
         else:
-            self._move_to(None)
+            self._replace_directory_fd(None)
         with suppress(FileNotFoundError):  # another process is removing it too
-            os.rmdir(self._name, dir_fd=self._current)
+            os.rmdir(self._entry_name, dir_fd=self._directory_fd)
 
-    def _move_to(self, directory: int | None) -> None:
-        if self._current is not None:
-            os.close(self._current)
-        self._current = directory
+    def _replace_directory_fd(self, directory: int | None) -> None:
+        if self._directory_fd is not None:
+            os.close(self._directory_fd)
+        self._directory_fd = directory

@@ -97,9 +97,9 @@ class RootlessNetwork:
             packed = socket.inet_pton(socket.AF_INET, host)
         except (OSError, ValueError):
             return False
-        number = int.from_bytes(packed)
-        is_pod = _contains(self.pods, number) and packed[-1] != NODE_HOST_NUMBER
-        return is_pod or _contains(self.services, number)
+        ip_number = int.from_bytes(packed)
+        is_pod = _contains(self.pods, ip_number) and packed[-1] != NODE_HOST_NUMBER
+        return is_pod or _contains(self.services, ip_number)
 
     def sockets(
         self, kind: int, count: int = 1, family: int = socket.AF_INET, protocol: int = 0
@@ -132,5 +132,5 @@ class RootlessNetwork:
         return response, received
 
 
-def _contains(network: IPv4Network, number: int) -> bool:
-    return number & int(network.netmask) == int(network.network_address)
+def _contains(network: IPv4Network, ip_number: int) -> bool:
+    return ip_number & int(network.netmask) == int(network.network_address)

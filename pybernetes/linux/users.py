@@ -91,15 +91,15 @@ def subordinate_ids(path: str, uid: int) -> list[str] | None:
     return None
 
 
-def map_ids(program: str, pid: int, own_id: int, ids: Sequence[str] | None) -> bool:
-    """Run newuidmap or newgidmap to map root to `own_id` and the rest to `ids`."""
-    if ids is None:
+def map_ids(program: str, pid: int, own_id: int, start_and_count: Sequence[str] | None) -> bool:
+    """Run newuidmap or newgidmap: root becomes `own_id`, and the rest a subordinate range."""
+    if start_and_count is None:
         return False
-    null = os.open("/dev/null", os.O_WRONLY)
-    discard_errors = [(os.POSIX_SPAWN_DUP2, null, _STDERR)]
+    dev_null = os.open("/dev/null", os.O_WRONLY)
+    discard_errors = [(os.POSIX_SPAWN_DUP2, dev_null, _STDERR)]
     # A range is its first ID inside, its first ID outside, and its length.
     root_range = ["0", str(own_id), "1"]
-    subordinate_range = ["1", *ids]
+    subordinate_range = ["1", *start_and_count]
     argv = [program, str(pid), *root_range, *subordinate_range]
     environment = {"PATH": "/usr/bin:/bin"}
     try:

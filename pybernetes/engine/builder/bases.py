@@ -1,4 +1,4 @@
-"""Finds the image that FROM or --from names, in the first of these places that has it.
+"""Finds the image of a FROM or --from in the first of these places that has it.
 
 1. An image that was loaded or built for the cluster, or any image of its Docker or containerd.
 2. An image that the user has built without a cluster.
@@ -81,8 +81,8 @@ class BaseImages:
             raise ImageError(f"{name or 'the empty image name'}: {error}") from error
         if mismatch := architecture_mismatch(architecture_of(image.document)):
             raise ImageError(f"{name} {mismatch}")
-        has_records = is_recorded(self._store.layer(image.layers[0]))
-        if has_records and not self._store.owners.are_recorded:
+        has_recorded_owners = is_recorded(self._store.layer(image.layers[0]))
+        if has_recorded_owners and not self._store.owners.are_recorded:
             # This build needs real owners, so use layers in which the recorded owners are applied.
             return replace(image, layers=await ensure_real(self._store, image.layers, self._locks))
         if any(self._store.is_outdated(layer) for layer in image.layers):
@@ -102,7 +102,7 @@ class BaseImages:
     async def _lock_local(self, name: str) -> StoredImage | None:
         """Return a locked image that this machine has already."""
         cluster_image = self._sources.cluster.find(name) if self._sources.cluster else None
-        if cluster_image and not cluster_image.digest:  # only pulled images have a digest
+        if cluster_image and not cluster_image.digest:  # loaded or built, since a pull has a digest
             return await self._lock_irreplaceable(cluster_image)
         find_in_runtime = self._sources.find_in_runtime
         if find_in_runtime and (runtime_image := await in_thread(find_in_runtime, name)):
@@ -113,8 +113,8 @@ class BaseImages:
             return await self._lock_user_image(user_store, user_image)
         if user_store and user_store.has_name(name):  # the name is known, but a layer is gone
             raise ImageError(DAMAGED)
-        # Places 3 and 4 of the list above.
-        for pulled in (self._store.find(name), cluster_image):
+        earlier_build_image = self._store.find(name)
+        for pulled in (earlier_build_image, cluster_image):
             if pulled and await self._lock_unless_outdated(pulled):
                 return pulled
         return None

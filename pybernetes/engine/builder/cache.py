@@ -72,7 +72,7 @@ def layer_kind(store: UnpackingStore) -> str:
     A layer's name is made of its OCI chain ID and of markers for the way owners are kept. With an
     empty chain ID, only those markers remain.
     """
-    return store.layer_name(chain="")
+    return store.layer_name(chain_id="")
 
 
 class BuildCache:

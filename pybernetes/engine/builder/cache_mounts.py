@@ -46,8 +46,8 @@ class CacheMounts:
         Returns None if another build holds a conflicting lock, or has removed the mount.
         """
         path = self.path / key
-        kind = directory_locks.EXCLUSIVE if is_exclusive else directory_locks.SHARED
-        lock = directory_locks.lock(path, kind)
+        lock_type = directory_locks.EXCLUSIVE if is_exclusive else directory_locks.SHARED
+        lock = directory_locks.lock(path, lock_type)
         if lock is None:
             return None
         locks.callback(os.close, lock)
@@ -75,7 +75,7 @@ class CacheMounts:
             with suppress(FileNotFoundError):
                 used_at_s = (self.path / key).stat().st_mtime
                 # An empty mount counts as one byte, so that a limit of 0 removes it too.
-                candidates.append(CachedLayer(key, max(size, 1), used_at_s))
+                candidates.append(CachedLayer(key, size_bytes=max(size, 1), used_at_s=used_at_s))
         freed_bytes = 0
         for key in surplus_layers(candidates, keep_bytes):
             if self._remove_if_unused(key):

@@ -76,56 +76,57 @@ def _remove_mount_point(host_path: str) -> None:
 def _remove_unchanged(root: str, image: FileTree, directory: str) -> None:
     """Remove the files below a directory that equal the image's, and mark the deleted ones."""
     host_directory = root + directory
-    before = os.stat(host_directory)
+    directory_status = os.stat(host_directory)
     originals = image.children(directory)
     names = set(os.listdir(host_directory))
     for name in names & originals.keys():
-        copy = f"{host_directory}/{name}"
+        copy_path = f"{host_directory}/{name}"
         original = originals[name]
-        status = os.lstat(copy)
-        if stat.S_ISDIR(status.st_mode) != original.is_directory:
+        copy_status = os.lstat(copy_path)
+        if stat.S_ISDIR(copy_status.st_mode) != original.is_directory:
             continue
         if original.is_directory:
             _remove_unchanged(root, image, f"{directory}/{name}")
-            if not os.listdir(copy) and _is_same_directory(copy, status, original.host_path):
-                os.rmdir(copy)
-        elif _is_same_file(copy, status, original.host_path):
-            os.unlink(copy)
+            is_empty = not os.listdir(copy_path)
+            if is_empty and _is_same_directory(copy_path, copy_status, original.host_path):
+                os.rmdir(copy_path)
+        elif _is_same_file(copy_path, copy_status, original.host_path):
+            os.unlink(copy_path)
     for name in originals.keys() - names:
         hide_with_marker(f"{host_directory}/{name}")
     # The removals above have changed the directory's modification time, so restore it.
-    os.utime(host_directory, ns=(before.st_atime_ns, before.st_mtime_ns))
+    os.utime(host_directory, ns=(directory_status.st_atime_ns, directory_status.st_mtime_ns))
 
 
-def _is_same_directory(copy: str, status: os.stat_result, original: str) -> bool:
+def _is_same_directory(copy_path: str, copy_status: os.stat_result, original_path: str) -> bool:
     """Return whether a directory still has the owner and mode of the image's original.
 
     The tracer keeps a file's emulated owner in an xattr, the "ownership record", and copies no
     other xattr of a directory. It always adds the owner's rwx bits to the copy.
     """
-    original_mode = os.lstat(original).st_mode
-    record = ownership_records.read(copy, status.st_mode)
-    original_record = ownership_records.read(original, original_mode)
-    return record == original_record and status.st_mode == original_mode | stat.S_IRWXU
+    original_mode = os.lstat(original_path).st_mode
+    record = ownership_records.read(copy_path, copy_status.st_mode)
+    original_record = ownership_records.read(original_path, original_mode)
+    return record == original_record and copy_status.st_mode == original_mode | stat.S_IRWXU
 
 
-def _is_same_file(copy: str, status: os.stat_result, original: str) -> bool:
-    original_status = os.lstat(original)
-    if os.path.samestat(status, original_status):
+def _is_same_file(copy_path: str, copy_status: os.stat_result, original_path: str) -> bool:
+    original_status = os.lstat(original_path)
+    if os.path.samestat(copy_status, original_status):
         # It is still a hard link to the image's file. Any change would have made a private copy.
         return True
-    if status.st_mode != original_status.st_mode:
+    if copy_status.st_mode != original_status.st_mode:
         return False
-    if stat.S_ISLNK(status.st_mode):
-        return os.readlink(copy) == os.readlink(original)
-    if not stat.S_ISREG(status.st_mode):
+    if stat.S_ISLNK(copy_status.st_mode):
+        return os.readlink(copy_path) == os.readlink(original_path)
+    if not stat.S_ISREG(copy_status.st_mode):
         return True
-    if status.st_nlink > 1:
+    if copy_status.st_nlink > 1:
         return False  # a new hard link needs its file in the same layer
     return (
-        status.st_mtime_ns == original_status.st_mtime_ns
-        and _read_xattrs(copy) == _read_xattrs(original)
-        and filecmp.cmp(copy, original, shallow=False)
+        copy_status.st_mtime_ns == original_status.st_mtime_ns
+        and _read_xattrs(copy_path) == _read_xattrs(original_path)
+        and filecmp.cmp(copy_path, original_path, shallow=False)
     )
 
 

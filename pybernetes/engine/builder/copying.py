@@ -39,7 +39,7 @@ from .source_archives import DAMAGE_ERRORS, is_archive, open_archive
 
 DOWNLOAD_MODE = 0o600
 HEREDOC_MODE = 0o644
-PIVOT = "/./"
+PARENTS_MARKER = "/./"
 """With --parents, only the directories after this mark in a source are kept."""
 
 
@@ -53,9 +53,9 @@ def tar_of_step(
 
 def tar_of_path(origin: FileTree, path: str, *, destination: str) -> LayerTar:
     """Return a layer with only one file or directory, as it is. Raises ValueError."""
-    resolved, node = selection.require(origin, clean_path(path))
+    resolved_path, node = selection.require(origin, clean_path(path))
     placement = Placement(Copy(destination=destination), empty_tree())
-    return LayerTar(_TreeCopy(origin, placement).copy(resolved, node, destination))
+    return LayerTar(_TreeCopy(origin, placement).copy(resolved_path, node, destination))
 
 
 class _Copier:
@@ -89,11 +89,11 @@ class _Copier:
                 yield from self._copy_path(path)
 
     def _copy_path(self, path: str) -> Iterator[Member]:
-        resolved, node = selection.require(self._origin, path)
+        resolved_path, node = selection.require(self._origin, path)
         name = posixpath.basename(path)
         excludes = IgnoreRules(self._step.excludes)
         if node.is_directory:
-            yield from self._copy_content(resolved, excludes)
+            yield from self._copy_content(resolved_path, excludes)
             return
         # As in BuildKit, --exclude does not apply to a file that the source itself names.
         if self._step.unpacks_sources and stat.S_ISREG(os.lstat(node.host_path).st_mode):
@@ -103,22 +103,22 @@ class _Copier:
                     return
         yield from self._make_parents()
         tree_copy = _TreeCopy(self._origin, self._placement, chmod=self._step.mode)
-        yield from tree_copy.copy(resolved, node, self._placement.path_for_file(name))
+        yield from tree_copy.copy(resolved_path, node, self._placement.path_for_file(name))
 
     def _copy_with_parents(self, source: str) -> Iterator[Member]:
         """Copy a source for `COPY --parents`.
 
         For `src/./a/*.txt`, this copies the content of `src`, and excludes all except `a/*.txt`.
         """
-        if PIVOT not in source:
-            source = PIVOT + source
-        directories, _, rest = source.partition(PIVOT)
-        pattern = clean_path(rest)
+        if PARENTS_MARKER not in source:
+            source = PARENTS_MARKER + source
+        base_pattern, _, kept_part = source.partition(PARENTS_MARKER)
+        pattern = clean_path(kept_part)
         all_but_matches = ["**", f"!{pattern}"] if pattern else []
-        for directory in selection.glob(self._origin, directories):
-            resolved, _node = selection.require(self._origin, directory)
+        for directory in selection.glob(self._origin, base_pattern):
+            resolved_path, _node = selection.require(self._origin, directory)
             excludes = IgnoreRules([*all_but_matches, *self._step.excludes])
-            yield from self._copy_content(resolved, excludes)
+            yield from self._copy_content(resolved_path, excludes)
 
     def _copy_content(self, directory: str, excludes: IgnoreRules) -> Iterator[Member]:
         """Copy what is in a directory. The destination keeps its own owner and mode."""
@@ -153,29 +153,31 @@ class _Copier:
     def _unpack(self, name: str, file: IO[bytes]) -> Iterator[Member]:
         """Add the content of an archive. As in BuildKit, --chown applies, but --chmod does not."""
         yield from self._placement.make_directories(self._step.destination)
-        root = self._placement.resolve(self._step.destination)
+        unpack_root = self._placement.resolve(self._step.destination)
         try:
             with open_archive(file) as tar:
                 for member in read_members(tar):
                     # Skip the archive's "." entry: the destination keeps its own owner and mode.
                     if clean_path(member.name):
-                        yield from self._unpack_member(tar, member, root)
+                        yield from self._unpack_member(tar, member, unpack_root)
         except DAMAGE_ERRORS as error:
             raise ValueError(f"the archive {name} is damaged: {error}") from error
 
-    def _unpack_member(self, tar: tarfile.TarFile, member: TarInfo, root: str) -> Iterator[Member]:
+    def _unpack_member(
+        self, tar: tarfile.TarFile, member: TarInfo, unpack_root: str
+    ) -> Iterator[Member]:
         header = header_of_member(member)
-        path = self._path_of_member(member.name, root)
+        path = self._path_of_member(member.name, unpack_root)
         yield from self._placement.make_implied_directories(parent_of(path))
         self._placement.place(header, path)
         if member.islnk():
-            make_hard_link(header, self._path_of_member(member.linkname, root))
+            make_hard_link(header, self._path_of_member(member.linkname, unpack_root))
         yield Member(header, tar.extractfile(member) if header.size else None)
 
-    def _path_of_member(self, archive_path: str, root: str) -> str:
-        """Resolve the directories of a path in an archive, so that it cannot leave `root`."""
+    def _path_of_member(self, archive_path: str, unpack_root: str) -> str:
+        """Resolve the directories of a path in an archive, so that it cannot escape."""
         directory, _, name = clean_path(archive_path).rpartition("/")
-        return f"{self._placement.resolve(directory, root=root)}/{name}"
+        return f"{self._placement.resolve(directory, root=unpack_root)}/{name}"
 
 
 class _TreeCopy:
@@ -193,11 +195,11 @@ class _TreeCopy:
         status = os.lstat(node.host_path)
         if stat.S_ISSOCK(status.st_mode):  # tar has no type for a socket
             return
-        existing = self._placement.get(destination)
-        if existing and existing.is_directory != node.is_directory:
+        node_in_image = self._placement.get(destination)
+        if node_in_image and node_in_image.is_directory != node.is_directory:
             raise ValueError(
                 f"{path.removeprefix('/')} is a {node.kind},"
-                f" but {destination} is a {existing.kind} in the image"
+                f" but {destination} is a {node_in_image.kind} in the image"
             )
         header = header_of_file(node, status, self._tree.owners)
         self._placement.place(header, destination, chmod=self._chmod)

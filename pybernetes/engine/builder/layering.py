@@ -23,7 +23,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import check_layer_count, digest_of
-from ..images import layers
+from ..images import layers as image_layers
 from ..images.file_trees import FileTree, image_tree
 from ..images.pack import pack_layer
 from ..images.store import EMPTY_LAYER
@@ -37,7 +37,7 @@ from .layer_tar import LayerTar
 from .running import fit_for_overlay, run_step
 from .workspace import Workspace
 
-BIND_COPY = "source"
+BIND_COPY_NAME = "source"
 """A RUN's bind mount gets a copy of its source under this name, as in `bind-0/source`."""
 KEY_VERSION = 1
 """A part of every cache key. Raise it when a change of the builder changes what steps produce."""
@@ -59,13 +59,13 @@ class RootFs:
         """The layers' names, or one empty layer if there are none: overlayfs needs at least one."""
         return self.layers or (EMPTY_LAYER,)
 
-    def with_step(self, step: CachedStep) -> "RootFs":
+    def with_step(self, step_layer: CachedStep) -> "RootFs":
         """Return these layers with a step's on top. Raises ImageError if they are too many."""
         check_layer_count(len(self.layers) + 1)
         return RootFs(
-            layers=(step.layer, *self.layers),
-            diff_ids=(*self.diff_ids, step.diff_id),
-            size_bytes=self.size_bytes + step.size_bytes,
+            layers=(step_layer.layer, *self.layers),
+            diff_ids=(*self.diff_ids, step_layer.diff_id),
+            size_bytes=self.size_bytes + step_layer.size_bytes,
         )
 
 
@@ -96,41 +96,41 @@ class _LayerMaker:
     # --- COPY, ADD and WORKDIR ----------------------------------------------------------------
 
     async def copy(self, step: Copy) -> CachedStep | None:
-        image = self._tree_of(self._below)
+        image_files = self._tree_of(self._below)
         if step.is_workdir:
-            existing = image.follow(step.destination)
+            existing = image_files.follow(step.destination)
             if existing and existing.is_directory:
                 return None
         if not _arguments_determine_content(step):
-            return await self._copy_by_content(step, image)
+            return await self._copy_by_content(step, image_files)
         # The result is also cached by the step's arguments. A hit under that key saves reading and
         # downloading the files.
         origin_layers = self._origins[step.origin].layers if step.origin else None
-        key = self._key(step, origin_layers)
-        if cached := await self._find(key):
+        key = self._cache_key(step, origin_layers)
+        if cached := await self._find_cached(key):
             return cached
-        result = await self._copy_by_content(step, image)
-        self._cache.add_step(key, result)
-        return result
+        layer = await self._copy_by_content(step, image_files)
+        self._cache.add_step(key, layer)
+        return layer
 
-    async def _copy_by_content(self, step: Copy, image: FileTree) -> CachedStep:
-        """Find or make the layer of a copy, with the digest of the copied files as the cache
-        key.
-        """
+    async def _copy_by_content(self, step: Copy, image_files: FileTree) -> CachedStep:
+        """Find or make the layer of a copy, keyed by the digest of the copied files."""
         with ExitStack() as cleanup:
             downloads = {url: await self._download(url, step, cleanup) for url in step.urls}
             origin = self._tree_of_origin(step.origin)
-            new_pass = partial(tar_of_step, step, origin=origin, image=image, downloads=downloads)
-            tar = new_pass()
+            new_tar = partial(
+                tar_of_step, step, origin=origin, image=image_files, downloads=downloads
+            )
+            tar = new_tar()
             digest = await self._digest_for_lookup(tar)
-            result = await self._find(self._key(digest))
-            if result is None:
-                tar = new_pass()
-                result = await self._store_tar(tar.pieces())
-                self._cache.add_step(self._key(tar.digest), result)
+            layer = await self._find_cached(self._cache_key(digest))
+            if layer is None:
+                tar = new_tar()
+                layer = await self._store_tar(tar.pieces())
+                self._cache.add_step(self._cache_key(tar.digest), layer)
         # Warn if a file's UID or GID is above the range that this user can give to files.
         warn_of_lost_ids(tar.highest_ids, self._store.owners, self._workspace.progress)
-        return result
+        return layer
 
     async def _download(self, url: str, step: Copy, cleanup: ExitStack) -> Path:
         from .download import download  # its HTTP client takes 100 ms to import
@@ -145,30 +145,32 @@ class _LayerMaker:
     async def run(self, step: Run) -> CachedStep:
         binds = step.mounts_of_type("bind")
         context_binds = [mount for mount in binds if not mount.origin]
-        digests = [await self._digest_for_lookup(self._tar_of(mount)) for mount in context_binds]
-        if cached := await self._find(self._run_key(step, digests)):
+        lookup_digests = [
+            await self._digest_for_lookup(self._tar_of_bind(mount)) for mount in context_binds
+        ]
+        if cached := await self._find_cached(self._cache_key_of_run(step, lookup_digests)):
             return cached
-        tars = {mount: self._tar_of(mount) for mount in binds}
+        tars = {mount: self._tar_of_bind(mount) for mount in binds}
         with (
             self._store.layers.temporary() as (directory, lock),
             fit_for_overlay(directory, self._workspace.mode),  # mounts a tmpfs there if necessary
         ):
             bind_copies = await self._unpack_binds(tars, directory, lock)
-            changes = await run_step(
+            changes_directory = await run_step(
                 self._workspace,
                 step,
                 layers=self._directories_of(self._below),
                 directory=directory,
                 bind_copies=bind_copies,
             )
-            result = await self._store_directory(changes)
+            layer = await self._store_directory(changes_directory)
         mounted_digests = [tars[mount].digest for mount in context_binds]
-        self._cache.add_step(self._run_key(step, mounted_digests), result)
-        return result
+        self._cache.add_step(self._cache_key_of_run(step, mounted_digests), layer)
+        return layer
 
-    def _tar_of(self, bind: RunMount) -> LayerTar:
+    def _tar_of_bind(self, bind: RunMount) -> LayerTar:
         origin = self._tree_of_origin(bind.origin)
-        return tar_of_path(origin, bind.source, destination=f"/{BIND_COPY}")
+        return tar_of_path(origin, bind.source, destination=f"/{BIND_COPY_NAME}")
 
     async def _unpack_binds(
         self, tars: Mapping[RunMount, LayerTar], directory: Path, lock: int
@@ -179,26 +181,26 @@ class _LayerMaker:
             parent = directory / f"bind-{number}"
             parent.mkdir()
             await run_unpacker(
-                parent, lock, layers.stream_in_thread(tar.pieces()), self._store.owners
+                parent, lock, image_layers.stream_in_thread(tar.pieces()), self._store.owners
             )
-            copies[mount] = parent / BIND_COPY
+            copies[mount] = parent / BIND_COPY_NAME
         return copies
 
-    def _run_key(self, step: Run, context_digests: list[str]) -> str:
+    def _cache_key_of_run(self, step: Run, context_digests: list[str]) -> str:
         sorted_env = sorted(step.env.items())  # the order of the variables does not count
         origin_layers = [origin.layers for origin in self._origins.values()]
-        return self._key(replace(step, env={}), sorted_env, origin_layers, context_digests)
+        return self._cache_key(replace(step, env={}), sorted_env, origin_layers, context_digests)
 
     # --- the cache ----------------------------------------------------------------------------
 
-    def _key(self, *parts: object) -> str:
+    def _cache_key(self, *parts: object) -> str:
         """Return a cache key for `parts` on top of the layers below.
 
         `layer_kind` tells apart the ways in which a store can record the owners of files.
         """
         return cache_key(KEY_VERSION, layer_kind(self._store), self._below.layers, *parts)
 
-    async def _find(self, key: str) -> CachedStep | None:
+    async def _find_cached(self, key: str) -> CachedStep | None:
         if not self._workspace.request.uses_cache:
             return None
         cached = await in_thread(self._cache.find_step, key, self._workspace.layer_locks)
@@ -210,7 +212,7 @@ class _LayerMaker:
         """Read a tar stream only to compute its digest; return "" if the cache is not used."""
         if not self._workspace.request.uses_cache:
             return ""
-        async for _chunk in layers.stream_in_thread(tar.pieces(has_headers=False)):
+        async for _chunk in image_layers.stream_in_thread(tar.pieces(has_headers=False)):
             pass  # in chunks, so that Ctrl-C need not wait for a large context
         return tar.digest
 
@@ -227,9 +229,9 @@ class _LayerMaker:
             return self._tree_of(self._origins[origin])
         return self._workspace.read_context()
 
-    async def _store_tar(self, tar: layers.Pieces) -> CachedStep:
+    async def _store_tar(self, tar_pieces: image_layers.Pieces) -> CachedStep:
         locks = self._workspace.layer_locks
-        name, blob = await layers.create(self._store, tar, self._below.layers, locks)
+        name, blob = await image_layers.create(self._store, tar_pieces, self._below.layers, locks)
         return CachedStep(layer=name, diff_id=blob.digest, size_bytes=blob.size, created=_now())
 
     async def _store_directory(self, directory: Path) -> CachedStep:
@@ -241,7 +243,7 @@ class _LayerMaker:
         # A random diff ID saves reading every file. An exported archive gets real digests.
         diff_id = digest_of(os.urandom(RANDOM_ID_BYTES))
         locks = self._workspace.layer_locks
-        name = await layers.adopt(self._store, directory, self._below.layers, diff_id, locks)
+        name = await image_layers.adopt(self._store, directory, self._below.layers, diff_id, locks)
         size_bytes = await in_thread(self._store.layers.size_bytes, name)
         return CachedStep(layer=name, diff_id=diff_id, size_bytes=size_bytes, created=_now())
 

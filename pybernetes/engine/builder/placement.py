@@ -71,7 +71,7 @@ class Placement:
         if not header.issym():
             file_type = stat.S_IFDIR if header.isdir() else stat.S_IFREG
             header.mode = apply_chmod(file_type | header.mode, chmod)
-        self._add(header, path)
+        self._set_path_and_remember(header, path)
 
     def make_directories(self, path: str, *, chmod: str = "") -> Iterator[Member]:
         """Yield a tar member for each directory on `path` that is missing, parents first."""
@@ -79,7 +79,7 @@ class Placement:
         mode = int(chmod, 8) & ACCESS_BITS if chmod.isdigit() else DIRECTORY_MODE
         for directory in self._missing_directories(path):
             header = new_header(tarfile.DIRTYPE, mode)
-            inherited_group = self._setgid_group(parent_of(directory))
+            inherited_group = self._group_inherited_from(parent_of(directory))
             if inherited_group is not None:
                 header.gid = inherited_group
                 header.mode |= stat.S_ISGID
@@ -93,14 +93,14 @@ class Placement:
         """
         for directory in self._missing_directories(path):
             header = new_header(tarfile.DIRTYPE, DIRECTORY_MODE)
-            header.gid = self._setgid_group(parent_of(directory)) or 0
-            self._add(header, directory)
+            header.gid = self._group_inherited_from(parent_of(directory)) or 0
+            self._set_path_and_remember(header, directory)
             yield Member(header)
 
-    def _add(self, header: TarInfo, path: str) -> None:
+    def _set_path_and_remember(self, header: TarInfo, path: str) -> None:
         header.name = path
         if header.isdir():
-            self._setgid_groups[path] = _setgid_group_of(header)
+            self._setgid_groups[path] = _gid_if_setgid(header)
         # A new regular file is not recorded: no path leads through it, and there may be very many.
         if header.isdir() or header.issym() or self.get(path):
             self._placed[path] = TreeNode(
@@ -121,15 +121,15 @@ class Placement:
             elif not existing.is_directory:
                 raise ValueError(f"{directory} is not a directory")
 
-    def _setgid_group(self, directory: str) -> int | None:
+    def _group_inherited_from(self, directory: str) -> int | None:
         """Return the group that a directory passes on to new files, if it has the setgid bit."""
         if directory in self._setgid_groups:
             return self._setgid_groups[directory]
         node = self.get(directory)
         if not directory or node is None:  # an image does not set the mode of its root
             return None
-        return _setgid_group_of(header_of_file(node, os.lstat(node.host_path), self._image.owners))
+        return _gid_if_setgid(header_of_file(node, os.lstat(node.host_path), self._image.owners))
 
 
-def _setgid_group_of(directory: TarInfo) -> int | None:
+def _gid_if_setgid(directory: TarInfo) -> int | None:
     return directory.gid if directory.mode & stat.S_ISGID else None

@@ -44,26 +44,28 @@ class MountSources:
         """Return all mounts of a step. `bind_copies` has the files that its bind mounts show."""
         hosts = f"{read_if_present('/etc/hosts')}\n127.0.0.1 localhost {HOSTNAME}\n"
         resolv_conf = f"{read_if_present('/etc/resolv.conf')}\n"
-        mounts = [
+        container_mounts = [
             self._create_text_mount("/etc/hosts", hosts, TEXT_MODE),
             self._create_text_mount("/etc/resolv.conf", resolv_conf, TEXT_MODE),
         ]
         if step.script:
-            mounts.append(self._create_text_mount(SCRIPT_PATH, step.script, SCRIPT_MODE))
-        caches = await self._lock_caches(step.mounts_of_type("cache"))
+            container_mounts.append(self._create_text_mount(SCRIPT_PATH, step.script, SCRIPT_MODE))
+        cache_directories = await self._lock_caches(step.mounts_of_type("cache"))
         for mount in step.mounts:
             source: Path | None
             if mount.type == "bind":
                 source = bind_copies[mount]
             elif mount.type == "cache":
-                source = caches[mount]
+                source = cache_directories[mount]
             elif mount.type == "tmpfs":
                 source = self.create_tmpfs(mount.size)
             else:
                 source = self._write_secret(mount)
             if source is not None:
-                mounts.append(spec.Mount(str(source), mount.target, read_only=mount.is_read_only))
-        return mounts
+                container_mounts.append(
+                    spec.Mount(str(source), mount.target, read_only=mount.is_read_only)
+                )
+        return container_mounts
 
     def create_tmpfs(self, size: str = "") -> Path:
         """Return an empty tmpfs, or under the tracer a directory that stands in for one."""
@@ -109,11 +111,11 @@ class MountSources:
             mounts_by_key.setdefault(key, []).append(mount)
         directories: dict[RunMount, Path] = {}
         for key in sorted(mounts_by_key):  # all builds lock in one order, so none can deadlock
-            directory = await self._wait_for_cache(key, mounts_by_key[key])
+            directory = await self._ensure_and_lock_cache(key, mounts_by_key[key])
             directories |= dict.fromkeys(mounts_by_key[key], directory)
         return directories
 
-    async def _wait_for_cache(self, key: str, mounts: Sequence[RunMount]) -> Path:
+    async def _ensure_and_lock_cache(self, key: str, mounts: Sequence[RunMount]) -> Path:
         """Create a cache's directory if it is missing, wait for its lock, and return it."""
         caches = self._workspace.cache.mounts
         is_exclusive = any(mount.is_exclusive for mount in mounts)

@@ -105,7 +105,7 @@ async def run_step(
         sources = MountSources(workspace, directory, cleanup)
         mounts = await sources.create(step, bind_copies)
         # Mount points that the image lacks are no changes by the command, and are removed below.
-        mount_points = new_mount_points([mount.target for mount in mounts], image)
+        added_mount_points = new_mount_points([mount.target for mount in mounts], image)
         container_spec = spec.Spec(
             mode,
             argv=step.argv,
@@ -129,17 +129,21 @@ async def run_step(
         finally:
             await finish(stop(container, grace_s=0))
     _require_success(container)
-    changes = container.path / "scratch" / ("root" if mode.is_traced else "upper")
+    changes_directory = container.path / "scratch" / ("root" if mode.is_traced else "upper")
     # Delete everything from that directory that the command has not changed.
     await in_thread(
-        reduce_to_layer, changes, image, mount_points=mount_points, is_full_copy=mode.is_traced
+        reduce_to_layer,
+        changes_directory,
+        image,
+        mount_points=added_mount_points,
+        is_full_copy=mode.is_traced,
     )
-    return changes
+    return changes_directory
 
 
 def _environment(step: Run, request: Request) -> dict[str, str]:
-    offered = {**os.environ, **request.build_args}
-    env = {name: value for name, value in offered.items() if name in PROXY_VARIABLES}
+    proxy_candidates = {**os.environ, **request.build_args}
+    env = {name: value for name, value in proxy_candidates.items() if name in PROXY_VARIABLES}
     env.update(step.env)
     for mount in step.mounts:
         if mount.variable:  # --mount=type=secret,env=VARIABLE
@@ -151,7 +155,7 @@ async def _show_output_until_exit(container: Container, progress: Progress) -> N
     with closing(LogReader(container.log)) as log:
         while True:
             running = container.running()  # checked before the read, so that no output is missed
-            for line in log.read(CHUNK_BYTES if running else None):
+            for line in log.read(bytes_max=CHUNK_BYTES if running else None):
                 text = line.text.decode(errors="replace").rstrip("\r\n")
                 progress.show(text.rpartition("\r")[2])  # the last state of a progress bar
             if running is None:

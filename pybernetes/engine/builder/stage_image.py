@@ -52,20 +52,23 @@ class StageImage:
             history=tuple(history),
         )
 
-    def after(self, instruction: Instruction, settings: Settings, step: CachedStep | None) -> Self:
+    def after(
+        self, instruction: Instruction, settings: Settings, new_layer: CachedStep | None
+    ) -> Self:
         """Return the image after an instruction. Raises ImageError.
 
-        `settings` are those after the instruction. `step` is the layer that it added; None if it
-        added none.
+        `settings` are those after the instruction. `new_layer` is None if it added no layer.
         """
-        item: dict[str, Any] = {"created_by": instruction.text}
+        history_item: dict[str, Any] = {"created_by": instruction.text}
         rootfs = self.rootfs
-        if step is None:
-            item["empty_layer"] = True
+        if new_layer is None:
+            history_item["empty_layer"] = True
         else:
-            item["created"] = step.created
-            rootfs = rootfs.with_step(step)
-        return replace(self, settings=settings, rootfs=rootfs, history=(*self.history, item))
+            history_item["created"] = new_layer.created
+            rootfs = rootfs.with_step(new_layer)
+        return replace(
+            self, settings=settings, rootfs=rootfs, history=(*self.history, history_item)
+        )
 
     def to_stored(self) -> StoredImage:
         # Only new layers advance the time, so a fully cached build gives the same image ID.

@@ -38,7 +38,7 @@ from .running import PROXY_VARIABLES
 from .stage_image import StageImage
 from .workspace import Request, Workspace
 
-SLOW_S = 1.0
+SLOW_STEP_S = 1.0
 """A step that takes longer reports its duration."""
 
 
@@ -55,7 +55,7 @@ async def build_target(workspace: Workspace, bases: BaseImages) -> StageImage:
     """Build the stage that the request names. Raises BuildError."""
     request = workspace.request
     target_index = _target_index(request)
-    stages = _Stages(workspace, bases, _global_settings(request, target_index))
+    stages = _StageBuilder(workspace, bases, _global_settings(request, target_index))
     if "error=true" in request.dockerfile.directives.get("check", ""):
         workspace.progress.warn("Docker's build checks are not run, despite `check=error=true`")
     image = await stages.build(target_index)
@@ -82,12 +82,12 @@ def _global_settings(request: Request, target_index: int) -> Settings:
     env = {name: request.build_args.get(name, default) for name, default in predefined.items()}
     settings = Settings(build_args=request.build_args, env=env)
     for instruction in request.dockerfile.global_args:
-        with _failing_at(instruction):
+        with _errors_attributed_to(instruction):
             settings = settings.apply(instruction)
     return settings
 
 
-class _Stages:
+class _StageBuilder:
     """The stages of one build, which are known by their index."""
 
     def __init__(self, workspace: Workspace, bases: BaseImages, global_settings: Settings) -> None:
@@ -103,42 +103,43 @@ class _Stages:
         self.declared_variables = {*PROXY_VARIABLES, *global_settings.env}
         """The variables that are predefined or declared so far. Any other --build-arg is unused."""
 
-    async def build(self, index: int) -> StageImage:
+    async def build(self, stage_index: int) -> StageImage:
         """Return the image of a stage, and build it first unless that has been done."""
-        if index in self._built_stages:
-            return self._built_stages[index]
-        from_instruction, *own_instructions = self._stages[index].instructions
+        if stage_index in self._built_stages:
+            return self._built_stages[stage_index]
+        from_instruction, *own_instructions = self._stages[stage_index].instructions
         _check_flags(own_instructions)
-        with _failing_at(from_instruction):
-            base = await self._get_base(index, from_instruction)
+        with _errors_attributed_to(from_instruction):
+            base = await self._get_base(stage_index, from_instruction)
         image = replace(base, settings=base.settings.for_new_stage())
 
         triggers = _parse_triggers(base.settings, from_instruction.line)
         _check_flags(triggers)
         plan = self._plan([*triggers, *own_instructions], image.settings)
 
-        all_origins = [await self._get_origins(index, planned) for planned in plan]
+        all_origins = [await self._get_origins(stage_index, planned) for planned in plan]
 
         for planned, origins in zip(plan, all_origins, strict=True):
             instruction = planned.instruction
-            self._announce(index, instruction.line, instruction.text)
-            with _failing_at(instruction):
-                result = await self._perform(planned.step, image.rootfs, origins)
-                image = image.after(instruction, planned.settings, result)
-        self._built_stages[index] = image
+            self._announce(stage_index, instruction.line, instruction.text)
+            with _errors_attributed_to(instruction):
+                layer = await self._perform(planned.step, image.rootfs, origins)
+                image = image.after(instruction, planned.settings, layer)
+        self._built_stages[stage_index] = image
         return image
 
-    async def _get_base(self, index: int, instruction: Instruction) -> StageImage:
-        """Return the earlier stage or the image that the FROM of stage `index` names."""
+    async def _get_base(self, stage_index: int, instruction: Instruction) -> StageImage:
+        """Return the earlier stage or the image in a stage's FROM."""
         env = self._global_settings.env
         name = instruction.expand(instruction.arguments.split()[0], env)
         check_platform(instruction.expand(instruction.flag("platform"), env))
         base_index = self._index_by_name.get(name.lower())
         earlier_stage = None
-        if base_index is not None and base_index < index:  # `FROM node AS node` means an image
+        # Only an earlier stage can be the base: `FROM node AS node` means an image.
+        if base_index is not None and base_index < stage_index:
             earlier_stage = await self.build(base_index)
         # FROM is announced after the output of an earlier stage, but before that of an image pull.
-        self._announce(index, instruction.line, f"FROM {name}")
+        self._announce(stage_index, instruction.line, f"FROM {name}")
         return earlier_stage or await self._get_image(name)
 
     async def _get_image(self, name: str) -> StageImage:
@@ -153,7 +154,7 @@ class _Stages:
         context = self._workspace.read_context()
         plan = []
         for instruction in instructions:
-            with _failing_at(instruction):
+            with _errors_attributed_to(instruction):
                 settings = settings.apply(instruction)
                 step = parse_step(instruction, settings)
                 if isinstance(step, Copy) and not step.origin:  # it copies from the build context
@@ -163,18 +164,22 @@ class _Stages:
             plan.append(_PlannedInstruction(instruction=instruction, settings=settings, step=step))
         return plan
 
-    async def _get_origins(self, index: int, planned: _PlannedInstruction) -> dict[str, RootFs]:
+    async def _get_origins(
+        self, stage_index: int, planned: _PlannedInstruction
+    ) -> dict[str, RootFs]:
         if planned.step is None:
             return {}
-        with _failing_at(planned.instruction):
-            return {name: await self._get_origin(index, name) for name in planned.step.origins}
+        with _errors_attributed_to(planned.instruction):
+            return {
+                name: await self._get_origin(stage_index, name) for name in planned.step.origins
+            }
 
-    async def _get_origin(self, index: int, name: str) -> RootFs:
-        """Return the layers that --from names in a stage: a stage's number or name, or an image."""
+    async def _get_origin(self, stage_index: int, name: str) -> RootFs:
+        """Return the layers for `--from=NAME`: a stage's number or name, or an image."""
         origin_index = int(name) if name.isdecimal() else self._index_by_name.get(name.lower())
         if origin_index is None:
             origin = await self._get_image(name)
-        elif origin_index < index:
+        elif origin_index < stage_index:
             origin = await self.build(origin_index)
         else:
             raise ValueError(f"--from={name} must name an earlier stage")
@@ -187,16 +192,16 @@ class _Stages:
         if step is None:
             return None
         started_s = time.monotonic()
-        result = await ensure_layer(self._workspace, step, below=below, origins=origins)
+        layer = await ensure_layer(self._workspace, step, below=below, origins=origins)
         duration_s = time.monotonic() - started_s
-        if duration_s >= SLOW_S:
+        if duration_s >= SLOW_STEP_S:
             self._workspace.progress.show(f"done in {duration_s:.1f} s")
-        return result
+        return layer
 
-    def _announce(self, index: int, line: int, text: str) -> None:
+    def _announce(self, stage_index: int, line: int, text: str) -> None:
         label = ""
         if len(self._stages) > 1:
-            label = self._stages[index].name or f"stage {index}"
+            label = self._stages[stage_index].name or f"stage {stage_index}"
         self._workspace.progress.announce(text, line=line, stage=label)
 
 
@@ -213,7 +218,7 @@ def _parse_triggers(base: Settings, from_line: int) -> list[Instruction]:
 
 def _check_flags(instructions: list[Instruction]) -> None:
     for instruction in instructions:
-        with _failing_at(instruction):
+        with _errors_attributed_to(instruction):
             check_supported(instruction.flags)
 
 
@@ -224,7 +229,7 @@ def _require_sources(step: Copy, context: FileTree) -> None:
 
 
 @contextmanager
-def _failing_at(instruction: Instruction) -> Iterator[None]:
+def _errors_attributed_to(instruction: Instruction) -> Iterator[None]:
     """Turn the errors of an instruction into a BuildError with its name and line."""
     try:
         yield

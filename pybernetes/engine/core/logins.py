@@ -67,12 +67,12 @@ class DockerConfig:
         """Return the logins for an image that are in the file itself. Raises ValueError."""
         logins = []
         for url, entry in self.auths.items():
-            if not _covers(_docker_scope(url), image.name):
+            if not _scope_covers(_docker_scope(url), image.name):
                 continue
-            members = _require_fields(entry, f"auths[{url}]")
-            if login := _parse_login(members):
+            json_fields = _require_fields(entry, f"auths[{url}]")
+            if login := _parse_login(json_fields):
                 logins.append(replace(login, is_of_node=True))
-            elif any(members.get(secret) for secret in ("auth", "password", "registrytoken")):
+            elif any(json_fields.get(secret) for secret in ("auth", "password", "registrytoken")):
                 raise ValueError(f"auths[{url}] has no user:password and no identitytoken")
         return tuple(logins)
 
@@ -80,12 +80,12 @@ class DockerConfig:
 def docker_config(data: bytes) -> DockerConfig:
     """Parse Docker's config.json. Raises ValueError, with a message that quotes no secret."""
     document = first_value(data) if data.strip() else None
-    members = _require_fields(document, "the file")
-    helpers = _require_object(members.get("credhelpers"), "credHelpers")
+    json_fields = _require_fields(document, "the file")
+    helpers = _require_object(json_fields.get("credhelpers"), "credHelpers")
     return DockerConfig(
-        default_helper=_parse_helper_name(members.get("credsstore") or ""),
+        default_helper=_parse_helper_name(json_fields.get("credsstore") or ""),
         helpers={_docker_scope(url): _parse_helper_name(name) for url, name in helpers.items()},
-        auths=_require_object(members.get("auths"), "auths"),
+        auths=_require_object(json_fields.get("auths"), "auths"),
     )
 
 
@@ -104,9 +104,9 @@ def helper_server(image: Reference) -> str:
 
 def helper_logins(output: bytes) -> tuple[Login, ...]:
     """Parse the output of a credential helper's `get`. Raises ValueError."""
-    members = _require_fields(first_value(output), "it")
-    user = members.get("username", "")
-    secret = members.get("secret", "")
+    json_fields = _require_fields(first_value(output), "it")
+    user = json_fields.get("username", "")
+    secret = json_fields.get("secret", "")
     if not (isinstance(user, str) and isinstance(secret, str)):
         raise ValueError("Username or Secret is not a string")
     if not secret:
@@ -128,7 +128,7 @@ def by_registry(entries: Iterable[tuple[str, Any]]) -> dict[str, tuple[Login, ..
 
 def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[Login, ...]:
     """Return the logins to try for an image, those for the longest path first."""
-    scopes = [scope for scope in logins if _covers(scope, image.name)]
+    scopes = [scope for scope in logins if _scope_covers(scope, image.name)]
     if not scopes and image.registry == HUB:
         return tuple(logins.get(HUB_LOGIN, ()))
     scopes.sort(reverse=True)  # a path sorts after its prefixes
@@ -182,18 +182,18 @@ def _docker_scope(url: str) -> str:
     return HUB if scope == HUB_LOGIN else scope
 
 
-def _require_object(tree: Any, name: str) -> Mapping[str, Any]:
-    if tree is not None and not isinstance(tree, Mapping):
-        raise ValueError(f"{name} is not a JSON object")
-    return tree or {}
+def _require_object(value: Any, description: str) -> Mapping[str, Any]:
+    if value is not None and not isinstance(value, Mapping):
+        raise ValueError(f"{description} is not a JSON object")
+    return value or {}
 
 
-def _require_fields(tree: Any, name: str) -> dict[str, Any]:
-    """Return a JSON object with its keys in lower case. `name` describes it in the ValueError."""
-    return fields(_require_object(tree, name))
+def _require_fields(value: Any, description: str) -> dict[str, Any]:
+    """Return a JSON object with its keys in lower case. Raises ValueError."""
+    return fields(_require_object(value, description))
 
 
-def _covers(scope: str, image_name: str) -> bool:
+def _scope_covers(scope: str, image_name: str) -> bool:
     host_pattern, _, path_prefix = scope.partition("/")
     host, _, path = image_name.partition("/")
     return _host_matches(host_pattern, host) and path.startswith(path_prefix)

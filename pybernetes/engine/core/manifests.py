@@ -73,13 +73,13 @@ def choose(document: Any, machine: str) -> Blob | None:
     if not is_index:
         return None
     entries = [entry for entry in entries if entry]  # drops `null` and `{}`
-    candidates: dict[_Fit, Mapping[str, Any]] = {}
+    entries_by_fit: dict[_Fit, Mapping[str, Any]] = {}
     for entry in entries:
-        fit = _fit(_require_fields(entry.get("platform")), machine)
+        fit = _rate_platform(_require_fields(entry.get("platform")), machine)
         if fit is not None:
-            candidates.setdefault(fit, entry)  # the first of equals wins
-    if candidates:
-        return _parse_blob(candidates[max(candidates)])
+            entries_by_fit.setdefault(fit, entry)  # the first of equals wins
+    if entries_by_fit:
+        return _parse_blob(entries_by_fit[max(entries_by_fit)])
     architecture, _variant = normalise(machine)
     platforms = sorted({_platform_name(entry) for entry in entries} - {ATTESTATION_PLATFORM})
     raise ImageError(
@@ -91,16 +91,15 @@ def choose(document: Any, machine: str) -> Blob | None:
 class _Fit(NamedTuple):
     """How well an entry of an index suits a machine; greater is better."""
 
-    names_platform: bool
-    """Whether the entry states a platform at all."""
+    has_platform: bool
     variant: str
     """The processor variant, such as `v7`. A newer one is greater as text."""
 
 
-def _fit(platform: Mapping[str, Any], machine: str) -> _Fit | None:
+def _rate_platform(platform: Mapping[str, Any], machine: str) -> _Fit | None:
     """Rate an image's platform; None if the machine cannot run the image."""
     if not platform:  # such an image suits every machine, as a last resort
-        return _Fit(names_platform=False, variant="")
+        return _Fit(has_platform=False, variant="")
     # `normalise` returns OCI's names, such as ("amd64", "") for `x86_64`. A machine also runs the
     # images for older variants of its architecture.
     machine_architecture, machine_variant = normalise(machine)
@@ -109,30 +108,30 @@ def _fit(platform: Mapping[str, Any], machine: str) -> _Fit | None:
     )
     is_linux = str(platform.get("os") or "linux").lower() == "linux"
     if is_linux and architecture == machine_architecture and variant <= machine_variant:
-        return _Fit(names_platform=True, variant=variant or machine_variant)
+        return _Fit(has_platform=True, variant=variant or machine_variant)
     return None
 
 
 def parse(document: Any) -> Manifest:
     """Parse an image manifest. Raises ImageError if it is invalid or has too many layers."""
-    tree = _require_fields(document)
-    if tree.get("schemaversion") == 1:  # `_require_fields` has made the names lower-case
+    manifest_fields = _require_fields(document)
+    if manifest_fields.get("schemaversion") == 1:
         raise ImageError("manifest schema version 1 is not supported")
-    if "config" not in tree:
+    if "config" not in manifest_fields:
         raise ImageError("the manifest lacks a config")
-    layers = tuple(_parse_blob(layer) for layer in _require_list(tree.get("layers", [])))
+    layers = tuple(_parse_blob(layer) for layer in _require_list(manifest_fields.get("layers", [])))
     check_layer_count(len(layers))
-    return Manifest(_parse_blob(tree["config"]), layers)
+    return Manifest(_parse_blob(manifest_fields["config"]), layers)
 
 
-def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
+def diff_ids(config: Any, layer_count: int) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers from an image config, base layer first."""
     rootfs = _require_fields(config).get("rootfs")
     raw_ids = _require_fields(rootfs).get("diff_ids", [])
     ids = tuple(parse_digest(raw_id) for raw_id in _require_list(raw_ids))
-    if len(ids) != layers:
+    if len(ids) != layer_count:
         raise ImageError(
-            f"the image config lists {len(ids)} layers, but the manifest lists {layers}"
+            f"the image config lists {len(ids)} layers, but the manifest lists {layer_count}"
         )
     return ids
 
@@ -161,8 +160,8 @@ def _platform_name(entry: Any) -> str:
     return f"{platform.get('os')}/{platform.get('architecture')}{variant}"
 
 
-def _parse_blob(tree: Any) -> Blob:
-    descriptor = _require_fields(tree)
+def _parse_blob(value: Any) -> Blob:
+    descriptor = _require_fields(value)
     size = descriptor.get("size")
     if not isinstance(size, int) or size < 0:
         raise ImageError(f"invalid size {size!r} in the manifest")
@@ -176,17 +175,17 @@ def parse_digest(text: Any) -> str:
     return text
 
 
-def _require_fields(tree: Any) -> Mapping[str, Any]:
+def _require_fields(value: Any) -> Mapping[str, Any]:
     """Return a JSON object's members under lower-case names, because Go ignores their case.
 
     null counts as an empty object. Raises ImageError for any other value.
     """
-    if not isinstance(tree, Mapping | None):
+    if not isinstance(value, Mapping | None):
         raise ImageError("the manifest is malformed")
-    return fields(tree)
+    return fields(value)
 
 
-def _require_list(tree: Any) -> Sequence[Any]:
-    if not isinstance(tree, list):
+def _require_list(value: Any) -> Sequence[Any]:
+    if not isinstance(value, list):
         raise ImageError("the manifest is malformed")
-    return tree
+    return value

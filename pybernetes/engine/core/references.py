@@ -79,8 +79,8 @@ def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
     it the name `REPOSITORY@DIGEST`. Differs: unlike in Kubernetes, an image without that name is
     never pulled, even with `imagePullPolicy: Always`.
     """
-    pulled_from = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
-    return (reference.registry, reference.path) not in pulled_from
+    pulled_repositories = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
+    return (reference.registry, reference.path) not in pulled_repositories
 
 
 def alias_for(*, typed: str, actual: str) -> str | None:
@@ -92,15 +92,16 @@ def alias_for(*, typed: str, actual: str) -> str | None:
     an image ID.
     """
     try:
-        for_pods = parse(typed)
-        for_engine = parse(actual)
+        typed_reference = parse(typed)
+        actual_reference = parse(actual)
     except ValueError:
         return None
-    short_path = for_pods.path.removeprefix(OFFICIAL)
-    has_same_end = f"/{for_engine.path}".endswith(f"/{short_path}")
-    if for_pods == for_engine or for_pods.tag != for_engine.tag or not has_same_end:
+    short_path = typed_reference.path.removeprefix(OFFICIAL)
+    has_same_end = f"/{actual_reference.path}".endswith(f"/{short_path}")
+    is_short_form = has_same_end and typed_reference.tag == actual_reference.tag
+    if typed_reference == actual_reference or not is_short_form:
         return None
-    return str(for_pods)
+    return str(typed_reference)
 
 
 def _split_registry(text: str) -> tuple[str, str]:

@@ -101,10 +101,9 @@ def main(*arguments: str) -> None:
             case ("copy-for", source, target, uid, gid):
                 copy_for(Path(source), Path(target), Ids(int(uid), int(gid)))
             case ("convert", path, old_uid, old_gid, new_uid, new_gid):
-                # Give the files of one user and group to another.
-                old = Ids(int(old_uid), int(old_gid))
-                new = Ids(int(new_uid), int(new_gid))
-                volume_owners.convert(Path(path), old, new)
+                old_owner = Ids(int(old_uid), int(old_gid))
+                new_owner = Ids(int(new_uid), int(new_gid))
+                volume_owners.convert(Path(path), old_owner, new_owner)
             case ("realize", path, uid, gid):
                 # Make the owners that are recorded in xattrs the files' real owners. `uid` and
                 # `gid` are the highest usable IDs, and replace any higher ones.

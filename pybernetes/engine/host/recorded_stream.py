@@ -77,4 +77,5 @@ def record(header: FileHeader, *, has_owner: bool) -> None:
     if has_owner and can_have_record(header.mode):
         value = ownership_records.Ownership(header.uid, header.gid, header.mode).format()
         header.xattrs.append((STAT, value))
-        header.mode = ownership_records.real_mode(header.mode)  # keeps access for the real owner
+        # The host mode keeps access for the real owner.
+        header.mode = ownership_records.host_mode_for(header.mode)

@@ -84,31 +84,31 @@ def owners_mark(volume: Path) -> bytes:
     return volume_owners.REAL_IDS
 
 
-def realize(volume: Path, last: Ids) -> None:
+def realize(volume: Path, highest_ids: Ids) -> None:
     """Apply and remove a PV's records, and then remove its marker file. Raises OSError.
 
-    `last` has the highest usable UID and GID, which replace any higher ones. An interrupted
-    conversion leaves the marker, and so is repeated.
+    `highest_ids` replace any higher UID or GID. An interrupted conversion leaves the marker, and so
+    is repeated.
     """
     with directory_locks.locked(marker(volume).parent, directory_locks.EXCLUSIVE, wait=True):
         if not marker(volume).exists():  # another pod has converted it, and may be running
             return
-        has_several_users = last.uid != 0
+        has_several_users = highest_ids.uid != 0
         if has_several_users and volume_owners.ATTRIBUTE not in xattr_names(str(volume)):
             with suppress(OSError):  # without attributes, it has no records either
                 os.setxattr(volume, volume_owners.ATTRIBUTE, owners_mark(volume))
         # Only root can apply the records. Otherwise they stay, and are ignored without the marker.
         if os.geteuid() == 0:
             for path, info in _walk_bottom_up(volume):
-                _realize_file(path, info, last)
+                _realize_file(path, info, highest_ids)
         sync_file_system(volume)
         marker(volume).unlink()
         sync_directory(marker(volume).parent)
 
 
-def _realize_file(path: str, info: os.stat_result, last: Ids) -> None:
+def _realize_file(path: str, info: os.stat_result, highest_ids: Ids) -> None:
     if ownership := _recorded_ownership(path, info):
-        _apply_ownership(path, info, ownership, last)
+        _apply_ownership(path, info, ownership, highest_ids)
     for name in _record_names(path, info):
         os.removexattr(path, name)
 
@@ -125,15 +125,17 @@ def _recorded_ownership(path: str, info: os.stat_result) -> Ownership | None:
     return ownership_records.read(path, info.st_mode)
 
 
-def _apply_ownership(path: str, info: os.stat_result, ownership: Ownership, last: Ids) -> None:
-    owner = Ids(uid=min(ownership.uid, last.uid), gid=min(ownership.gid, last.gid))
-    had_owner = owner == Ids(info.st_uid, info.st_gid)
-    if not had_owner:
+def _apply_ownership(
+    path: str, info: os.stat_result, ownership: Ownership, highest_ids: Ids
+) -> None:
+    owner = Ids(uid=min(ownership.uid, highest_ids.uid), gid=min(ownership.gid, highest_ids.gid))
+    was_owner_right = owner == Ids(info.st_uid, info.st_gid)
+    if not was_owner_right:
         os.chown(path, owner.uid, owner.gid, follow_symlinks=False)
     if not can_have_record(info.st_mode):
         return
     mode = ownership.mode
-    if had_owner and owner != Ids(uid=0, gid=0):
+    if was_owner_right and owner != Ids(uid=0, gid=0):
         # The owner was already right, so an interrupted conversion has run chown, which clears the
         # setuid bit. Take the mode from the record's raw text, which still has that bit.
         _uid, _gid, octal_mode, *_ = os.getxattr(path, STAT).split(b":")

@@ -39,19 +39,19 @@ def can_trace() -> bool:
     return tracer.is_allowed()
 
 
-def explain(result: int) -> Restriction | None:
+def explain(probe_result: int) -> Restriction | None:
     """Return the restriction behind a result of the probe."""
-    if result == namespace_probe.ALLOWED:
+    if probe_result == namespace_probe.ALLOWED:
         return None
     if is_gvisor():
         return host_restrictions.SANDBOX
-    if result == namespace_probe.LIMIT_REACHED:
+    if probe_result == namespace_probe.LIMIT_REACHED:
         return host_restrictions.NAMESPACE_LIMIT
     if os.geteuid() == 0:
         return host_restrictions.UNPRIVILEGED_CONTAINER
-    if result == namespace_probe.NO_USER_NAMESPACE and read_if_present(USERNS_ALLOWED) == "0":
+    if probe_result == namespace_probe.NO_USER_NAMESPACE and read_if_present(USERNS_ALLOWED) == "0":
         return host_restrictions.USER_NAMESPACES_OFF
-    if _is_due_to_apparmor(result):
+    if _is_due_to_apparmor(probe_result):
         return with_profile(host_restrictions.APPARMOR)
     if _has_seccomp_filter() or any(os.path.exists(path) for path in CONTAINER_MARKERS):
         return host_restrictions.UNPRIVILEGED_CONTAINER
@@ -62,15 +62,16 @@ def _has_seccomp_filter() -> bool:
     return "Seccomp:\t2" in read_if_present("/proc/self/status")  # 2 is SECCOMP_MODE_FILTER
 
 
-def _is_due_to_apparmor(result: int) -> bool:
-    if result == namespace_probe.NO_USER_NAMESPACE and _has_seccomp_filter():
+def _is_due_to_apparmor(probe_result: int) -> bool:
+    if probe_result == namespace_probe.NO_USER_NAMESPACE and _has_seccomp_filter():
         # Inside a container, the host's AppArmor settings are visible, but it is the container's
         # seccomp filter that refused the call.
         return False
     if read_if_present(APPARMOR_RESTRICTS) == "1":
         return True
     # Ubuntu's AppArmor allows creating a user namespace, but grants no capabilities in it.
-    return result == namespace_probe.NO_CAPABILITIES and read_if_present(APPARMOR_ENABLED) == "Y"
+    lacks_capabilities = probe_result == namespace_probe.NO_CAPABILITIES
+    return lacks_capabilities and read_if_present(APPARMOR_ENABLED) == "Y"
 
 
 def with_profile(cause: Restriction) -> Restriction:

@@ -71,7 +71,7 @@ class _PinnedFile:
 
         Keep the block brief: if this process is killed in it, the file keeps the changed mode.
         """
-        missing_bits = _missing_bits(self.info)
+        missing_bits = _missing_read_bits(self.info)
         if not missing_bits or os.access(self.path, missing_bits >> OWNER_BITS_SHIFT):
             yield
             return
@@ -90,9 +90,11 @@ class _PinnedFile:
     def read_chunks(self) -> Iterator[FileChunk]:
         """Yield the content without its holes, up to the size that the file had at first."""
         with self.allow_reading():
-            file = os.open(self.path, os.O_RDONLY)
-        with closing_descriptor(file):
-            parts = sparse_files.read_data(file, self.info.st_size, chunk_bytes_max=CHUNK_BYTES_MAX)
+            descriptor = os.open(self.path, os.O_RDONLY)
+        with closing_descriptor(descriptor):
+            parts = sparse_files.read_data(
+                descriptor, self.info.st_size, chunk_bytes_max=CHUNK_BYTES_MAX
+            )
             for offset, content in parts:
                 yield FileChunk(offset, content)
 
@@ -145,7 +147,7 @@ class _Reader:
         if self._as_of_ns is None:
             return
         # The chmod in `allow_reading` changes an unreadable file's ctime, so use its mtime instead.
-        changed_ns = info.st_mtime_ns if _missing_bits(info) else info.st_ctime_ns
+        changed_ns = info.st_mtime_ns if _missing_read_bits(info) else info.st_ctime_ns
         # A time in the future only means that the clock was set back.
         if self._as_of_ns < changed_ns <= time.time_ns():
             raise OSError(errno.EBUSY, "a process that was not paused has changed it")
@@ -181,6 +183,6 @@ def _read_header(file: _PinnedFile, name: str, depth: int) -> FileHeader:
     return header
 
 
-def _missing_bits(info: os.stat_result) -> int:
+def _missing_read_bits(info: os.stat_result) -> int:
     """Return the BITS_TO_READ that a file lacks."""
     return BITS_TO_READ.get(stat.S_IFMT(info.st_mode), 0) & ~info.st_mode

@@ -35,8 +35,8 @@ def write_trees(
 ) -> None:
     """Create new entries in a directory. Raises OSError, and ValueError for an invalid stream."""
     with (
-        closing_descriptor(os.open(directory, DIRECTORY_FLAGS)) as root,
-        closing(_Writer(root, on_refusal)) as writer,
+        closing_descriptor(os.open(directory, DIRECTORY_FLAGS)) as root_fd,
+        closing(_Writer(root_fd, on_refusal)) as writer,
     ):
         for item in items:
             if isinstance(item, FileHeader):
@@ -52,13 +52,13 @@ class _UnfinishedFile(NamedTuple):
 
 
 class _Writer:
-    def __init__(self, root: int, on_refusal: RefusalHandler | None) -> None:
-        self._root = root
+    def __init__(self, root_fd: int, on_refusal: RefusalHandler | None) -> None:
+        self._root_fd = root_fd
         self._on_refusal = on_refusal
         self._unfinished: list[_UnfinishedFile] = []
         """The directories above the latest entry, and that entry if it is a file or a directory."""
-        self._first_links: dict[int, bytes] = {}
-        """The path of each file with hard links, by `FileHeader.inode`."""
+        self._first_path_by_inode: dict[int, bytes] = {}
+        """Only files with hard links are listed."""
         self._deferred_modes: dict[bytes, int] = {}
         """The final modes of directories that their owner may not search (no u+x), by path.
 
@@ -66,29 +66,35 @@ class _Writer:
         """
 
     def create(self, header: FileHeader) -> None:
-        self._finish_from(header.depth)
-        self._check_place(header)
+        self._finish_files_from_depth(header.depth)
+        self._check_name_and_depth(header)
         name = header.name
-        parent = self._unfinished[-1].descriptor if self._unfinished else self._root
-        if first_link := self._first_links.get(header.inode):
+        parent_fd = self._unfinished[-1].descriptor if self._unfinished else self._root_fd
+        if first_path := self._first_path_by_inode.get(header.inode):
             os.link(
-                first_link, name, src_dir_fd=self._root, dst_dir_fd=parent, follow_symlinks=False
+                first_path,
+                name,
+                src_dir_fd=self._root_fd,
+                dst_dir_fd=parent_fd,
+                follow_symlinks=False,
             )
             return
         path = self._path_of(header)
         if stat.S_ISDIR(header.mode):
             check_depth(header.depth)
-            os.mkdir(name, 0o700, dir_fd=parent)
-            descriptor = os.open(name, DIRECTORY_FLAGS, dir_fd=parent)
+            os.mkdir(name, 0o700, dir_fd=parent_fd)
+            descriptor = os.open(name, DIRECTORY_FLAGS, dir_fd=parent_fd)
             self._unfinished.append(_UnfinishedFile(descriptor, header))
         elif stat.S_ISREG(header.mode):
-            descriptor = os.open(name, NEW_FILE_FLAGS, 0o600, dir_fd=parent)
+            descriptor = os.open(name, NEW_FILE_FLAGS, 0o600, dir_fd=parent_fd)
             self._unfinished.append(_UnfinishedFile(descriptor, header))
             os.ftruncate(descriptor, header.size)
-        elif not self._create_special(header, parent):
-            return
+        else:
+            was_created = self._create_special(header, parent_fd)
+            if not was_created:
+                return
         if header.inode:  # 0 for a file without hard links
-            self._first_links[header.inode] = path
+            self._first_path_by_inode[header.inode] = path
 
     def write_chunk(self, chunk: FileChunk) -> None:
         file = self._unfinished[-1] if self._unfinished else None
@@ -102,16 +108,16 @@ class _Writer:
 
     def finish(self) -> None:
         """Complete all files, at the end of the stream."""
-        self._finish_from(depth=0)
+        self._finish_files_from_depth(depth=0)
         for path, mode in self._deferred_modes.items():
-            os.chmod(path, mode, dir_fd=self._root)
+            os.chmod(path, mode, dir_fd=self._root_fd)
 
     def close(self) -> None:
         with ExitStack() as stack:
             for file in self._unfinished:
                 stack.callback(os.close, file.descriptor)
 
-    def _check_place(self, header: FileHeader) -> None:
+    def _check_name_and_depth(self, header: FileHeader) -> None:
         name = header.name
         if name in (b"", b".", b"..") or b"/" in name:
             raise ValueError(f"the path {os.fsdecode(name)!r} leaves its directory")
@@ -119,21 +125,21 @@ class _Writer:
         if header.depth > len(directories):
             raise ValueError(f"{os.fsdecode(name)!r} is in no directory")
 
-    def _create_special(self, header: FileHeader, parent: int) -> bool:
+    def _create_special(self, header: FileHeader, parent_fd: int) -> bool:
         """Create a symlink, device, FIFO or socket; return False if the host refuses it."""
         if stat.S_ISLNK(header.mode):
-            os.symlink(header.target, header.name, dir_fd=parent)
+            os.symlink(header.target, header.name, dir_fd=parent_fd)
         else:
             try:
-                os.mknod(header.name, stat.S_IFMT(header.mode), header.device, dir_fd=parent)
+                os.mknod(header.name, stat.S_IFMT(header.mode), header.device, dir_fd=parent_fd)
             except PermissionError as error:
                 self._report_refusal(header, error)
                 return False
         # Such an entry is not opened, so name it through its directory's descriptor.
-        self._set_metadata(b"/proc/self/fd/%d/%s" % (parent, header.name), header)
+        self._set_metadata(b"/proc/self/fd/%d/%s" % (parent_fd, header.name), header)
         return True
 
-    def _finish_from(self, depth: int) -> None:
+    def _finish_files_from_depth(self, depth: int) -> None:
         """Complete the files of this depth and deeper ones."""
         while len(self._unfinished) > depth:
             descriptor, header = self._unfinished.pop()

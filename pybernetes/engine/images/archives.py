@@ -29,10 +29,10 @@ OCI_INDEX = "index.json"
 OCI_INDEX_SHAPE: Final = {
     "manifests": [{"digest": str, "size": int, "platform": object, "annotations": {str: str}}]
 }
-FULL_NAME = "io.containerd.image.name"
-NAME_OR_TAG = "org.opencontainers.image.ref.name"
+FULL_NAME_ANNOTATION = "io.containerd.image.name"
+NAME_OR_TAG_ANNOTATION = "org.opencontainers.image.ref.name"
 """The OCI annotation that holds either a full image reference or only a tag."""
-NAMED_BY_DIGEST = re.compile(r"blobs/sha256/(?P<hex>[0-9a-f]{64})")
+BLOB_PATH = re.compile(r"blobs/sha256/(?P<hex>[0-9a-f]{64})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class Archive:
             names=tuple(_qualified_name(tag) for tag in entry.get("RepoTags", [])),
             manifest=Manifest(
                 config=Blob(manifests.digest_of(config), len(config)),
-                layers=tuple(Blob(name, self._size_of(name)) for name in layer_files),
+                layers=tuple(Blob(file, self._size_of(file)) for file in layer_files),
             ),
             config=_parse_json(config_file, config),
         )
@@ -129,43 +129,43 @@ class Archive:
         config = self._read_json(_blob_path(manifest.config.digest))
         return ArchivedImage(names, manifest, config)
 
-    def _read_json(self, name: str, shape: object = object) -> Any:
+    def _read_json(self, file_name: str, shape: object = object) -> Any:
         """Read a JSON file, and verify it if its name is a digest."""
-        data = self._read_document(name)
+        data = self._read_document(file_name)
         digest = manifests.digest_of(data)
-        expected = NAMED_BY_DIGEST.fullmatch(name)
+        expected = BLOB_PATH.fullmatch(file_name)
         if expected and digest != f"sha256:{expected['hex']}":
-            raise DamagedArchive(f"{name} has the wrong digest {digest}")
-        return _parse_json(name, data, shape)
+            raise DamagedArchive(f"{file_name} has the wrong digest {digest}")
+        return _parse_json(file_name, data, shape)
 
-    def _read_document(self, name: str) -> bytes:
-        with self._open(name) as file:
+    def _read_document(self, file_name: str) -> bytes:
+        with self._open(file_name) as file:
             return file.read(DOCUMENT_BYTES_MAX)
 
-    def _size_of(self, name: str) -> int:
-        with self._open(name) as file:
+    def _size_of(self, file_name: str) -> int:
+        with self._open(file_name) as file:
             return file.seek(0, os.SEEK_END)
 
 
-def _parse_json(name: str, data: bytes, shape: object = object) -> Any:
+def _parse_json(file_name: str, data: bytes, shape: object = object) -> Any:
     try:
         # As in Go, field names match regardless of their case.
         return unmarshal(json.loads(data), shape, folds_case=True)
     except (ValueError, RecursionError) as error:
-        raise DamagedArchive(f"{name} is invalid: {error}") from error
+        raise DamagedArchive(f"{file_name} is invalid: {error}") from error
 
 
-def _blob_path(digest: str) -> str:
+def _blob_path(digest_or_file_name: str) -> str:
     """Return a blob's path in an OCI layout; file names are returned unchanged."""
-    if digest.startswith("sha256:"):
-        return f"blobs/{digest.replace(':', '/')}"
-    return digest
+    if digest_or_file_name.startswith("sha256:"):
+        return f"blobs/{digest_or_file_name.replace(':', '/')}"
+    return digest_or_file_name
 
 
 def _annotated_name(annotations: Mapping[str, str]) -> str | None:
-    if full_name := annotations.get(FULL_NAME):
+    if full_name := annotations.get(FULL_NAME_ANNOTATION):
         return _qualified_name(full_name)
-    name_or_tag = annotations.get(NAME_OR_TAG, "")
+    name_or_tag = annotations.get(NAME_OR_TAG_ANNOTATION, "")
     if "/" in name_or_tag or ":" in name_or_tag:
         return _qualified_name(name_or_tag)
     return None

@@ -37,7 +37,7 @@ class LookupResult(NamedTuple):
     """Why the logins could not be read; a pull then goes on without them."""
 
 
-class _Lookup:
+class _SharedLookup:
     """A lookup whose result serves all pulls that wait for it."""
 
     def __init__(self) -> None:
@@ -51,11 +51,11 @@ class DockerLogin:
     def __init__(self, path: Path) -> None:
         self._path = path
         # The lookups in progress, by image name. An entry vanishes if all its pulls are cancelled.
-        self._lookups: WeakValueDictionary[str, _Lookup] = WeakValueDictionary()
+        self._lookups: WeakValueDictionary[str, _SharedLookup] = WeakValueDictionary()
 
     async def find(self, image: Reference) -> LookupResult:
         """Return the logins for an image. Concurrent pulls run a credential helper only once."""
-        lookup = self._lookups.setdefault(image.name, _Lookup())
+        lookup = self._lookups.setdefault(image.name, _SharedLookup())
         async with lookup.lock:
             if lookup.result is None:
                 try:
@@ -92,12 +92,12 @@ def read(path: Path) -> DockerConfig:
 async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
     """Return the login that a credential helper keeps, if any. Raises LoginError."""
     try:
-        code, output = await _run_helper(helper, server)
-        if code == 0:
+        exit_code, output = await _run_helper(helper, server)
+        if exit_code == 0:
             return logins.helper_logins(output)
         if output.strip() == NO_CREDENTIALS:
             return ()
-        problem = f"exited with code {code}"
+        problem = f"exited with code {exit_code}"
     except FileNotFoundError:
         raise LoginError(f"{helper} is not on the node agent's PATH") from None
     except TimeoutError:
@@ -123,18 +123,18 @@ async def _run_helper(helper: str, server: str) -> tuple[int, bytes]:
     )
     assert child.stdin is not None
     assert child.stdout is not None
-    code = None
+    exit_code = None
     try:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
             if not child.stdin.is_closing():  # the helper may have exited already
                 child.stdin.write(server.encode())
             child.stdin.close()
             output = await _read_output(child.stdout)
-            code = await child.wait()
+            exit_code = await child.wait()
     finally:
-        if code is None:  # timed out, cancelled or failed
+        if exit_code is None:  # timed out, cancelled or failed
             await _kill_helper(child)
-    return code, output
+    return exit_code, output
 
 
 async def _read_output(stdout: asyncio.StreamReader) -> bytes:

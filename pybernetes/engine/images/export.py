@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import IO
 
 from ..core.manifests import Blob
-from .archives import DOCKER_LIST, FULL_NAME, NAME_OR_TAG, OCI_INDEX
+from .archives import DOCKER_LIST, FULL_NAME_ANNOTATION, NAME_OR_TAG_ANNOTATION, OCI_INDEX
 from .layers import Pieces, stream_in_thread
 from .pack import pack_layer
 from .store import EMPTY_LAYER, StoredImage, UnpackingStore
@@ -101,9 +101,12 @@ def _oci_manifest(config: Blob, layers: Sequence[Blob]) -> object:
 
 
 def _oci_index(manifest: Blob, names: Sequence[str]) -> object:
-    unnamed = _descriptor(manifest, MANIFEST_TYPE)
-    named = [{**unnamed, "annotations": {FULL_NAME: name, NAME_OR_TAG: name}} for name in names]
-    return {"schemaVersion": SCHEMA_VERSION, "manifests": named or [unnamed]}
+    descriptor = _descriptor(manifest, MANIFEST_TYPE)
+    named_descriptors = [
+        {**descriptor, "annotations": {FULL_NAME_ANNOTATION: name, NAME_OR_TAG_ANNOTATION: name}}
+        for name in names
+    ]
+    return {"schemaVersion": SCHEMA_VERSION, "manifests": named_descriptors or [descriptor]}
 
 
 def _docker_manifest(config: Blob, layers: Sequence[Blob], names: Sequence[str]) -> object:

@@ -29,9 +29,9 @@ from .symlinks import resolve_in_root
 from .tar_format import ENCODING, ENCODING_ERRORS, PAX_XATTR
 from .whiteouts import Whiteouts
 
-AUFS_METADATA = ".wh..wh."
+AUFS_METADATA_PREFIX = ".wh..wh."
 """The prefix of files that old layers have from AUFS, and that hide nothing."""
-IMPLIED_DIRECTORY = Ownership(uid=0, gid=0, mode=stat.S_IFDIR | 0o755)
+IMPLIED_OWNERSHIP = Ownership(uid=0, gid=0, mode=stat.S_IFDIR | 0o755)
 DEVICE_TYPES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
 
 
@@ -67,7 +67,7 @@ class Extractor:
         """Extract all members, and return the implied directories. Raises LayerError."""
         if records_owners:
             # Try it on the root: `write` returns False if the file system cannot store records.
-            self._records_owners = ownership_records.write(self._root or "/", IMPLIED_DIRECTORY)
+            self._records_owners = ownership_records.write(self._root or "/", IMPLIED_OWNERSHIP)
         for member in self._reader.members():
             try:
                 self._extract_member(member)
@@ -79,7 +79,7 @@ class Extractor:
         return sorted(path.removeprefix(self._root) for path in self._implied_directories)
 
     def _extract_member(self, member: TarInfo) -> None:
-        directory, name = self._locate(member.name)
+        directory, name = self._ensure_parent(member.name)
         if not name:
             # As in containerd, a member for the layer's top directory is skipped. If it set the
             # mode 0555, only the root user could rename that directory afterwards.
@@ -88,7 +88,7 @@ class Extractor:
             self._whiteouts.make_opaque(directory or "/")
         elif name.startswith(WHITEOUT):
             hidden_name = name.removeprefix(WHITEOUT)
-            if not name.startswith(AUFS_METADATA) and hidden_name not in ("", ".", ".."):
+            if not name.startswith(AUFS_METADATA_PREFIX) and hidden_name not in ("", ".", ".."):
                 self._whiteouts.hide(f"{directory}/{hidden_name}")
         elif os.path.lexists(f"{directory}/{name}"):
             self._replace(member, f"{directory}/{name}")
@@ -97,8 +97,8 @@ class Extractor:
 
     # --- paths --------------------------------------------------------------------------------
 
-    def _locate(self, archive_path: str) -> tuple[str, str]:
-        """Return the real directory of a path in the archive, created if missing, and its name."""
+    def _ensure_parent(self, archive_path: str) -> tuple[str, str]:
+        """Create a path's missing parents. Return its resolved directory and its last name."""
         directory, name = posixpath.split(posixpath.normpath("/" + archive_path.lstrip("/")))
         return self._ensure_directory(directory), name
 
@@ -115,10 +115,10 @@ class Extractor:
             return os.readlink(path)
         if not os.path.lexists(path):
             # A later member or a lower layer may still define its owner and mode.
-            os.mkdir(path, stat.S_IMODE(IMPLIED_DIRECTORY.mode))
+            os.mkdir(path, stat.S_IMODE(IMPLIED_OWNERSHIP.mode))
             self._implied_directories.add(path)
             if self._records_owners:
-                ownership_records.write(path, IMPLIED_DIRECTORY)
+                ownership_records.write(path, IMPLIED_OWNERSHIP)
         return ""
 
     # --- files --------------------------------------------------------------------------------
@@ -148,7 +148,7 @@ class Extractor:
 
     def _create(self, member: TarInfo, path: str, *, replaces_whiteout: bool = False) -> None:
         if member.islnk():
-            directory, name = self._locate(member.linkname)
+            directory, name = self._ensure_parent(member.linkname)
             os.link(f"{directory}/{name}", path, follow_symlinks=False)
             return  # a hard link shares the metadata
         if member.isdir():

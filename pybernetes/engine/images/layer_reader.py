@@ -90,9 +90,9 @@ class LayerReader:
         stream = self.uncompressed
         for member in read_members(self._tar):
             yield member
-            next_header = self._tar.offset
-            stream.seek(next_header)
-            if stream.tell() < next_header:
+            next_header_offset = self._tar.offset
+            stream.seek(next_header_offset)
+            if stream.tell() < next_header_offset:
                 # As in Go's archive/tar, the last member may lack its padding, but not its data.
                 if not member.sparse and stream.tell() < member.offset_data + member.size:
                     raise LayerError(f"{member.name}: the layer is truncated")

@@ -1,7 +1,7 @@
 """The unpacked layers of images, which all clusters of a user may share.
 
-LAYER is a layer's name, which has one of the three forms under `layers/`. CHAIN is a letter for who
-unpacked the layer (see `kind`), followed by its OCI chain ID.
+Below, CHAIN is a letter for who unpacked a layer (see `kind`), followed by its OCI chain ID. LAYER
+is any layer's name, which is the name of its directory under `layers/`.
 
 - `layers/CHAIN/`: a layer's files. If they were unpacked without root, the user owns them all.
 - `layers/CHAIN-owners/`: the same files, with their owners mapped to the user's subordinate IDs.
@@ -20,8 +20,8 @@ and `flush` lets it survive a reboot. `sweep`, or a failed `check`, discards it:
 back to `making/`, where its files are removed. So `layers/` never has a partial layer.
 
 Every process that uses a layer holds a shared lock on its directory, and removal requires an
-exclusive lock. There are no reference counts that a crash could corrupt. A `descriptor` parameter
-is the open directory that holds such a lock. An attempt to lock gives None if the lock is taken.
+exclusive lock. There are no reference counts that a crash could corrupt. A `lock` is the descriptor
+of the locked directory. An attempt to lock gives None if the lock is taken.
 
 A *record* is the JSON file of one image, which lists its layers. Root also *mirrors* a layer while
 sealing it: it sets each overlay xattr under both `trusted.` and `user.`, so that every kind of
@@ -112,10 +112,10 @@ def is_machine_root() -> bool:
     return privileges.is_host_root() and users.last_ids().uid == users.ID_MAX
 
 
-def is_recorded(layer: Path) -> bool:
+def is_recorded(layer_directory: Path) -> bool:
     """Return whether a layer's owners are recorded in xattrs; some file systems have no xattrs."""
-    is_traced = layer.name.startswith(TRACED_KIND)
-    return is_traced and ownership_records.STAT in xattr_names(str(layer))
+    is_traced = layer_directory.name.startswith(TRACED_KIND)
+    return is_traced and ownership_records.STAT in xattr_names(str(layer_directory))
 
 
 class LayerStore:
@@ -133,8 +133,8 @@ class LayerStore:
         if self.is_shared and self.path.stat().st_uid != os.geteuid():
             raise OSError(errno.EPERM, "the image store belongs to another user", str(self.path))
         self.path.chmod(0o700)  # keep non-root users away from the images' setuid programs
-        for name in ("making", "seals", "flushed", "clusters", "layers"):
-            (self.path / name).mkdir(exist_ok=True, mode=0o700)
+        for subdirectory in ("making", "seals", "flushed", "clusters", "layers"):
+            (self.path / subdirectory).mkdir(exist_ok=True, mode=0o700)
         this_boot = boot_id().encode()
         boot_file = self.path / "boot"
         with self.exclusive():
@@ -145,7 +145,8 @@ class LayerStore:
     def _discard_unflushed(self) -> None:
         flushed = set(os.listdir(self.path / "flushed"))
         for record in records(self.path / "images"):
-            if "boot" in record and record["boot"] is None:  # an earlier release has flushed it
+            was_flushed_by_older_release = "boot" in record and record["boot"] is None
+            if was_flushed_by_older_release:
                 flushed.update(record["layers"])
         self._discard_unlocked(self.names() - flushed)
         if self.is_shared:
@@ -162,9 +163,9 @@ class LayerStore:
         """Keep the layers of the image records in a directory, for as long as it exists."""
         if self.is_shared:
             directory = directory.resolve()
-            name = hashlib.sha256(os.fsencode(directory)).hexdigest()[:CLUSTER_HASH_CHARACTERS]
+            path_hash = hashlib.sha256(os.fsencode(directory)).hexdigest()[:CLUSTER_HASH_CHARACTERS]
             with suppress(FileExistsError):
-                (self.path / "clusters" / name).symlink_to(directory)
+                (self.path / "clusters" / path_hash).symlink_to(directory)
 
     # --- one layer ----------------------------------------------------------------------------
 
@@ -172,25 +173,25 @@ class LayerStore:
         """Return a layer's directory, whether or not it exists."""
         return self.path / "layers" / name
 
-    def begin(self, layer: str) -> Staging | None:
+    def begin(self, name: str) -> Staging | None:
         """Return an empty, locked staging directory for a new layer.
 
         Return None if another process is unpacking the layer or has just finished it.
         """
         self.open()  # the user may have deleted the store
-        path = self.path / "making" / layer
+        path = self.path / "making" / name
         path.mkdir(exist_ok=True)
         lock = directory_locks.lock(path, directory_locks.EXCLUSIVE)
         if lock is None:
             return None
         staging = Staging(path, lock)
-        if self.layer(layer).exists():
+        if self.layer(name).exists():
             self.abandon(staging)
             return None
         if any(path.iterdir()):  # an earlier attempt has crashed
             self.abandon(staging)
-            return self.begin(layer)
-        self._flush_marker(layer).unlink(missing_ok=True)  # the layer was deleted by hand
+            return self.begin(name)
+        self._flush_marker(name).unlink(missing_ok=True)  # the layer was deleted by hand
         # Keep the new files from inheriting a default ACL from the store's directory.
         stop_inheritance(path)
         path.chmod(0o755)
@@ -210,89 +211,89 @@ class LayerStore:
     def abandon(self, staging: Staging) -> None:
         """Remove a staging directory and release its lock."""
         try:
-            container_files.remove(self._move_aside(staging.path))
+            container_files.remove(self._rename_for_removal(staging.path))
         finally:
             os.close(staging.lock)
 
-    def finish(self, layer: str, descriptor: int) -> None:
+    def finish(self, name: str, lock: int) -> None:
         """Seal a layer and move it into place, keeping a shared lock on it; this may be slow."""
-        seal = seals.compute(descriptor, mirror=is_machine_root())
-        fcntl.flock(descriptor, directory_locks.SHARED)
+        seal = seals.compute(lock, mirror=is_machine_root())
+        fcntl.flock(lock, directory_locks.SHARED)
         with self.exclusive():
-            self._write_seal(layer, seal)
-            (self.path / "making" / layer).rename(self.layer(layer))
+            self._write_seal(name, seal)
+            (self.path / "making" / name).rename(self.layer(name))
 
-    def check(self, layer: str, descriptor: int) -> bool:
+    def check(self, name: str, lock: int) -> bool:
         """Return whether a locked layer is intact, and otherwise discard it; this may be slow.
 
         Containers that already run on a discarded layer keep its files. An older release's layer
         that has no seal is assumed to be intact, and is sealed in its current state.
         """
-        stored = self.seal(layer)
-        if os.fstat(descriptor).st_uid != os.geteuid():  # root must change nothing for another user
-            return stored is None or stored.matches(seals.compute(descriptor))
+        stored_seal = self.seal(name)
+        is_foreign = os.fstat(lock).st_uid != os.geteuid()
+        if is_foreign:  # root must change nothing for another user
+            return stored_seal is None or stored_seal.matches(seals.compute(lock))
         try:
-            current = seals.compute(descriptor, mirror=_needs_mirroring(stored))
+            current_seal = seals.compute(lock, mirror=_needs_mirroring(stored_seal))
         except PermissionError:  # it can only be checked inside the user namespace of its owners
             return True
         except FileNotFoundError:  # its files are being deleted
-            self._discard_damaged(layer, descriptor)
+            self._discard_damaged(name, lock)
             return False
-        # Only an old release's layer may lack a seal.
-        is_intact = stored.matches(current) if stored else _is_from_0_3(layer)
+        is_intact = stored_seal.matches(current_seal) if stored_seal else _predates_seals(name)
         if not is_intact:
-            self._discard_damaged(layer, descriptor)
+            self._discard_damaged(name, lock)
             return False
-        if stored is None or current.is_mirrored:
-            return self._reseal(layer, descriptor, current)
+        if stored_seal is None or current_seal.is_mirrored:
+            return self._reseal(name, lock, current_seal)
         return True
 
-    def _discard_damaged(self, layer: str, descriptor: int) -> None:
+    def _discard_damaged(self, name: str, lock: int) -> None:
         self.open()
         with self.exclusive():
-            if not directory_locks.is_same(self.layer(layer), descriptor):
+            if not directory_locks.is_same(self.layer(name), lock):
                 return  # another process was first, and may have unpacked the layer again
-            self._discard(layer)
+            self._discard(name)
         sync_directory(self.path / "flushed")
 
-    def _reseal(self, layer: str, descriptor: int, seal: Seal) -> bool:
+    def _reseal(self, name: str, lock: int, seal: Seal) -> bool:
         """Store a layer's new seal; return False if another process has discarded the layer."""
         self.open()
         with self.exclusive():
-            if not directory_locks.is_same(self.layer(layer), descriptor):
+            if not directory_locks.is_same(self.layer(name), lock):
                 return False
             with suppress(OSError):  # a full disk must not keep containers from starting
-                self._write_seal(layer, seal)
+                self._write_seal(name, seal)
         return True
 
-    def seal(self, layer: str) -> Seal | None:
+    def seal(self, name: str) -> Seal | None:
         """Return a layer's seal; None if it is missing or damaged."""
-        path = self.path / "seals" / layer
+        path = self.path / "seals" / name
         with suppress(FileNotFoundError, ValueError, TypeError):
             return Seal(*json.loads(path.read_bytes()))
         return None
 
-    def entries(self, layer: str) -> int | None:
+    def entries(self, name: str) -> int | None:
         """Return the number of a layer's files; None if it must be checked before it is used."""
-        seal = self.seal(layer)
+        seal = self.seal(name)
         if seal is None or _needs_mirroring(seal):
             return None
         return seal.entries
 
-    def use(self, layer: str) -> None:
+    def use(self, name: str) -> None:
         """Update a layer's time of last use."""
         with suppress(FileNotFoundError):
-            os.utime(self._flush_marker(layer))
+            os.utime(self._flush_marker(name))
 
-    def size_bytes(self, layer: str) -> int:
+    def size_bytes(self, name: str) -> int:
         """Return a layer's size on disk; this may be slow until it is flushed."""
         with suppress(FileNotFoundError, ValueError):
-            return int(self._flush_marker(layer).read_text())
-        if known_size := self._unflushed_sizes.get(layer):
+            return int(self._flush_marker(name).read_text())
+        if known_size := self._unflushed_sizes.get(name):
             return known_size
         with suppress(FileNotFoundError):
-            size = usage.of_directory(self.layer(layer)).bytes
-            self._unflushed_sizes[layer] = size
+            size = usage.of_directory(self.layer(name)).bytes
+            self._unflushed_sizes[name] = size
             return size
         return 0
 
@@ -301,7 +302,7 @@ class LayerStore:
     def flush(self) -> None:
         """Flush all new layers to disk; this may be slow."""
         identities = {
-            name: self._identity(name) for name in self.names() if self._needs_flush(name)
+            name: self._inode_and_ctime(name) for name in self.names() if self._needs_flush(name)
         }
         if not identities:
             return
@@ -311,14 +312,14 @@ class LayerStore:
         with self.exclusive():
             for name, identity in identities.items():
                 # A layer that was unpacked again meanwhile may have missed the sync.
-                if identity is not None and self._identity(name) == identity:
+                if identity is not None and self._inode_and_ctime(name) == identity:
                     self._flush_marker(name).write_text(str(sizes[name]))
         sync_file_system(self.path)
 
     def migrate(self) -> None:
         """Seal the layers of older releases; this may be slow."""
         for name in self.names():
-            if _is_from_0_3(name) and self.entries(name) is None:
+            if _predates_seals(name) and self.entries(name) is None:
                 with directory_locks.locked(self.layer(name), directory_locks.SHARED) as lock:
                     if lock is not None:
                         self.check(name, lock)
@@ -358,8 +359,8 @@ class LayerStore:
         }
         if unwanted:  # most sweeps of a shared store need not read the build cache's records
             unwanted -= self.build_cache_layers()
-        markers = [self._read_flush_marker(name) for name in unreferenced - unwanted]
-        flushed = [layer for layer in markers if layer is not None]
+        cached_layers = [self._read_flush_marker(name) for name in unreferenced - unwanted]
+        flushed = [layer for layer in cached_layers if layer is not None]
         return unwanted | surplus_layers(flushed, keep_bytes)
 
     def _remove_unlocked_staging(self) -> None:
@@ -388,8 +389,8 @@ class LayerStore:
     def _collect_references(self) -> set[str]:
         """Return the layers of all clusters' images, and forget the clusters that are gone."""
         referenced = _layers_named_in(self.path / "images")
-        for name in names_in(self.path / "clusters"):
-            link = self.path / "clusters" / name
+        for path_hash in names_in(self.path / "clusters"):
+            link = self.path / "clusters" / path_hash
             if link.exists():
                 referenced |= _layers_named_in(link)
             else:
@@ -399,8 +400,8 @@ class LayerStore:
     def _discard_unlocked(self, names: Collection[str]) -> None:
         """Move layers to `making/` for removal, unless they are in use."""
         for name in names:
-            with directory_locks.locked(self.layer(name), directory_locks.EXCLUSIVE) as descriptor:
-                if descriptor is not None:
+            with directory_locks.locked(self.layer(name), directory_locks.EXCLUSIVE) as lock:
+                if lock is not None:
                     self._discard(name)
         if names:  # or a power failure could leave a marker beside a half-removed layer
             sync_directory(self.path / "flushed")
@@ -408,12 +409,12 @@ class LayerStore:
     def _discard(self, name: str) -> None:
         self._unflushed_sizes.pop(name, None)
         self._flush_marker(name).unlink(missing_ok=True)
-        self._move_aside(self.layer(name))
+        self._rename_for_removal(self.layer(name))
 
-    def _write_seal(self, layer: str, seal: Seal) -> None:
-        replace_file(self.path / "seals" / layer, json.dumps(seal).encode(), fsync=False)
+    def _write_seal(self, name: str, seal: Seal) -> None:
+        replace_file(self.path / "seals" / name, json.dumps(seal).encode(), fsync=False)
 
-    def _move_aside(self, path: Path) -> Path:
+    def _rename_for_removal(self, path: Path) -> Path:
         """Rename a locked directory to a temporary name, and return the new path."""
         return path.rename(self.path / "making" / _unique_name(REMOVED_PREFIX))
 
@@ -428,7 +429,7 @@ class LayerStore:
     def _needs_flush(self, name: str) -> bool:
         return not SINGLE_OWNER_COPY.fullmatch(name) and self._read_flush_marker(name) is None
 
-    def _identity(self, name: str) -> tuple[int, int] | None:
+    def _inode_and_ctime(self, name: str) -> tuple[int, int] | None:
         """Return what changes if a layer is removed and unpacked again."""
         with suppress(FileNotFoundError):
             info = self.layer(name).stat()
@@ -443,9 +444,9 @@ class LayerStore:
         return self.path / "flushed" / name
 
 
-def _is_from_0_3(layer: str) -> bool:
-    """Return whether a layer may lack a seal, because version 0.3.0 or earlier unpacked it."""
-    return not (layer.startswith(KINDS) or SINGLE_OWNER_COPY.fullmatch(layer))
+def _predates_seals(name: str) -> bool:
+    """Return whether version 0.3.0 or earlier has unpacked a layer."""
+    return not (name.startswith(KINDS) or SINGLE_OWNER_COPY.fullmatch(name))
 
 
 def _needs_mirroring(seal: Seal | None) -> bool:

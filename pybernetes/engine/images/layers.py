@@ -80,21 +80,23 @@ async def ensure(
     """
     if not blobs:
         return await ensure_empty(store, locks)
-    downloads = asyncio.Semaphore(DOWNLOADS_MAX)
-    names: tuple[str, ...] = ()
-    task: asyncio.Task[None] | None = None
+    download_slots = asyncio.Semaphore(DOWNLOADS_MAX)
+    stored_names: tuple[str, ...] = ()
+    latest_task: asyncio.Task[None] | None = None
     try:
         async with TaskGroup() as group:
-            # A `chain` identifies a layer together with all the layers below it.
-            for blob, diff_id, chain in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
-                name = store.layer_name(chain)
-                layer = _IncomingLayer(blob, diff_id, lower_layers=names, lower_task=task)
-                fill = partial(_fill_from_blob, store, layer, content, downloads)
-                task = group.create_task(_ensure_layer(store, name, fill, locks))
-                names = (name, *names)
+            # A chain ID identifies a layer together with all the layers below it.
+            for blob, diff_id, chain_id in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
+                name = store.layer_name(chain_id)
+                layer = _IncomingLayer(
+                    blob, diff_id, lower_layers=stored_names, lower_task=latest_task
+                )
+                fill = partial(_fill_from_blob, store, layer, content, download_slots)
+                latest_task = group.create_task(_ensure_layer(store, name, fill, locks))
+                stored_names = (name, *stored_names)
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None  # the others failed the same way or were cancelled
-    return names
+    return stored_names
 
 
 async def ensure_empty(store: Store, locks: ExitStack) -> tuple[str, ...]:
@@ -107,14 +109,14 @@ async def ensure_empty(store: Store, locks: ExitStack) -> tuple[str, ...]:
     return (EMPTY_LAYER,)
 
 
-async def ensure_copy(store: Store, layer: str, owner: Ids, locks: ExitStack) -> Path:
+async def ensure_copy(store: Store, original_name: str, owner: Ids, locks: ExitStack) -> Path:
     """Return a locked copy of a layer, in which `owner` owns every file. Raises OSError."""
 
     async def copy_files(staging: Staging) -> None:
-        source = store.layer(layer)
+        source = store.layer(original_name)
         await in_thread(run_as_root, "copy-for", source, staging.path, owner.uid, owner.gid)
 
-    name = f"{layer}-{owner.uid}-{owner.gid}"
+    name = f"{original_name}-{owner.uid}-{owner.gid}"
     await _ensure_layer(store, name, copy_files, locks)
     return store.layer(name)
 
@@ -140,36 +142,40 @@ async def ensure_real(
 
 
 async def create(
-    store: UnpackingStore, tar: Pieces, lower: Sequence[str], locks: ExitStack
+    store: UnpackingStore, tar: Pieces, lower_layers: Sequence[str], locks: ExitStack
 ) -> tuple[str, Blob]:
     """Store a new layer on top of an image's; return its name, and its digest and size.
 
     It stays locked until `locks` is closed. Raises ImageError.
     """
-    lower_paths = [store.layer(name) for name in lower]
+    lower_paths = [store.layer(name) for name in lower_layers]
     with store.layers.temporary() as (unpacked, lock):
         report = await run_unpacker(unpacked, lock, stream_in_thread(tar), store.owners)
         await in_thread(inherit_metadata, unpacked, lower_paths, report["implied"], store.owners)
-        name = await adopt(store, unpacked, lower, report["diff_id"], locks)
+        name = await adopt(store, unpacked, lower_layers, report["diff_id"], locks)
     return name, Blob(digest=report["diff_id"], size=report["size"])
 
 
 async def adopt(
-    store: UnpackingStore, files: Path, lower: Sequence[str], diff_id: str, locks: ExitStack
+    store: UnpackingStore,
+    source_directory: Path,
+    lower_layers: Sequence[str],
+    diff_id: str,
+    locks: ExitStack,
 ) -> str:
     """Like `create`, but move the layer's files from a directory; return its name."""
 
     async def move_files(staging: Staging) -> None:
-        for xattr in xattr_names(files):
+        for xattr in xattr_names(source_directory):
             if xattr in TOP_XATTRS:
-                os.setxattr(staging.path, xattr, os.getxattr(files, xattr))
-        for entry in os.listdir(files):
-            (files / entry).rename(staging.path / entry)
+                os.setxattr(staging.path, xattr, os.getxattr(source_directory, xattr))
+        for entry in os.listdir(source_directory):
+            (source_directory / entry).rename(staging.path / entry)
 
     # The name derives from the lower layers' names, not from their diff IDs. The new layer inherits
     # owners from them, and the same tar can be stored with or without its owners.
-    chain = layer_names([*lower, diff_id])[-1]
-    name = store.layer_name(chain)
+    chain_id = layer_names([*lower_layers, diff_id])[-1]
+    name = store.layer_name(chain_id)
     await _ensure_layer(store, name, move_files, locks)
     return name
 
@@ -185,16 +191,16 @@ async def stream_in_thread(pieces: Pieces) -> AsyncGenerator[bytes, None]:
 async def _fill_from_blob(
     store: UnpackingStore,
     layer: _IncomingLayer,
-    content: Content,
-    downloads: asyncio.Semaphore,
+    read_blob: Content,
+    download_slots: asyncio.Semaphore,
     staging: Staging,
 ) -> None:
     """Unpack a layer at once, but complete it only after the layers that it inherits from."""
-    async with downloads:
+    async with download_slots:
         report = await run_unpacker(
             staging.path,
             staging.lock,
-            tar=content(layer.blob),
+            tar=read_blob(layer.blob),
             owners=store.owners,
             error_prefix=f"layer {layer.blob.digest}: ",
         )

@@ -64,17 +64,18 @@ def chosen(cluster_directory: Path) -> Path | None:
 
 def for_new_cluster(cluster_directory: Path) -> Path | None:
     """Return where a new cluster shares its layers; None if it keeps them in its own directory."""
-    directory = configured()
-    if directory is None or os.environ.get(VARIABLE):  # an explicit choice is always followed
-        return directory
-    parent = nearest_existing(directory)
-    is_on_same_disk = parent.stat().st_dev == nearest_existing(cluster_directory).stat().st_dev
+    store_directory = configured()
+    if store_directory is None or os.environ.get(VARIABLE):  # an explicit choice is always followed
+        return store_directory
+    existing_parent = nearest_existing(store_directory)
+    store_device = existing_parent.stat().st_dev
+    is_on_same_disk = store_device == nearest_existing(cluster_directory).stat().st_dev
     if is_on_same_disk:
-        return directory if is_local(parent) else None
-    if file_systems.type_of(parent) not in LAYER_FILE_SYSTEMS:
+        return store_directory if is_local(existing_parent) else None
+    if file_systems.type_of(existing_parent) not in LAYER_FILE_SYSTEMS:
         return None
-    has_room = shutil.disk_usage(parent).free >= FREE_BYTES_MIN
-    return directory if has_room else None
+    has_room = shutil.disk_usage(existing_parent).free >= FREE_BYTES_MIN
+    return store_directory if has_room else None
 
 
 def for_builds() -> Path | None:

@@ -55,7 +55,7 @@ def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None
     encoder = _TarEncoder()
     for item in stream:
         if isinstance(item, tree_stream.FileChunk):
-            yield from encoder.add_data(item)
+            yield from encoder.add_chunk(item)
         else:
             yield from encoder.end_member()
             yield from encoder.start_member(item)
@@ -105,14 +105,14 @@ class _TarEncoder:
     def start_member(self, entry: tree_stream.FileHeader) -> Iterator[bytes]:
         del self._path_names[entry.depth :]
         self._path_names.append(_decode(entry.name))
-        for header in self._headers(entry, "/".join(self._path_names)):
+        for header in self._tar_headers(entry, "/".join(self._path_names)):
             self._size = header.size
             yield encode_header(header)
 
-    def add_data(self, data: tree_stream.FileChunk) -> Iterator[bytes]:
-        yield from self._fill_hole(end=data.offset)
-        yield data.content
-        self._position += len(data.content)
+    def add_chunk(self, chunk: tree_stream.FileChunk) -> Iterator[bytes]:
+        yield from self._fill_hole(end=chunk.offset)
+        yield chunk.content
+        self._position += len(chunk.content)
 
     def end_member(self) -> Iterator[bytes]:
         yield from self._fill_hole(end=self._size)
@@ -130,7 +130,7 @@ class _TarEncoder:
             self._position += len(zeros)
             yield zeros
 
-    def _headers(self, entry: tree_stream.FileHeader, path: str) -> list[TarInfo]:
+    def _tar_headers(self, entry: tree_stream.FileHeader, path: str) -> list[TarInfo]:
         if _is_whiteout(entry):
             return [TarInfo(marker_path(path))]
         if stat.S_ISSOCK(entry.mode):  # tar has no type for a socket

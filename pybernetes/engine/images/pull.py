@@ -1,15 +1,15 @@
 """Pulls an image from its registry into the image store.
 
-A *login* is a set of registry credentials; None means an anonymous pull. The store records with
-each image the *keys* of the logins that have pulled it. `key_of` returns such a key: the login's
-fingerprint, or "" for an anonymous pull or the node's own login, which every pull may use.
+A *login* is a set of registry credentials. The store records with each image the *keys* of the
+logins that have pulled it. `key_of` returns such a key: the login's fingerprint, or "" for an
+anonymous pull or the node's own login, which every pull may use.
 """
 
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pybernetes.logs import get_logger
 from pybernetes.machinery import diagnosed_messages
@@ -30,6 +30,8 @@ INDEX_DEPTH_MAX = 8
 RATE_LIMITS_MAX = 256
 """How many rate limits are remembered."""
 MESSAGE_CHARACTERS_MAX = 1024
+ANONYMOUS: Final = None
+"""The login of a pull without credentials."""
 
 log = get_logger("images")
 
@@ -87,7 +89,7 @@ class Puller:
                 )
                 failures.append(diagnosed_messages.format_mirror_failure(str(mirror), cause))
         try:
-            return await self._try_logins(None, image, logins or (None,))
+            return await self._try_logins(mirror=None, image=image, logins=logins or [ANONYMOUS])
         except ImageError as error:
             if not failures:
                 raise
@@ -104,7 +106,7 @@ class Puller:
             lookup = LookupResult(tuple(registry_logins))
         elif self._docker_login:
             lookup = await self._docker_login.find(mirror.own_name(image))
-        logins: list[Login | None] = [*lookup.logins, None]
+        logins: list[Login | None] = [*lookup.logins, ANONYMOUS]
         if mirror.user:
             logins.insert(0, Login(mirror.user, mirror.password, is_of_node=True))
         try:
@@ -121,13 +123,13 @@ class Puller:
         refusals = []
         for login in logins:
             try:
-                return await self._pull_from(mirror, image, login)
+                return await self._pull_unless_rate_limited(mirror, image, login)
             except ImageNotAccessible as error:
                 if str(error) not in refusals:
                     refusals.append(str(error))
         raise ImageError("; ".join(refusals))
 
-    async def _pull_from(
+    async def _pull_unless_rate_limited(
         self, mirror: Mirror | None, image: Reference, login: Login | None
     ) -> StoredImage:
         """Pull with one login. While that login is rate-limited, fail without a request."""
@@ -198,8 +200,8 @@ class Puller:
         """
         if self._store.find(str(image)) is None:
             return None
-        reported = await registry.digest(image.version)  # also checks the login
-        digest = image.digest or reported
+        reported_digest = await registry.digest(image.version)  # also checks the login
+        digest = image.digest or reported_digest
         if not digest:
             return None
         stored = await in_thread(self._store.find_intact, f"{image.name}@{digest}")

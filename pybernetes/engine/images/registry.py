@@ -98,14 +98,14 @@ class Registry:
         api_root = mirror.api_root if mirror else "/v2"
         self._repository_path = f"{api_root}/{image.path}"
         host = api_host(self._image.registry)
-        is_proxy = host != api_host(image.registry)
-        self._query = {"ns": image.registry} if is_proxy else {}
+        is_other_host = host != api_host(image.registry)
+        self._query = {"ns": image.registry} if is_other_host else {}
         """The query parameter `ns` tells a mirror which registry the image comes from."""
-        self._addresses = [f"https://{host}"]
+        self._base_urls = [f"https://{host}"]
         """The base URLs to try in order, until one has responded."""
         if is_insecure:
-            self._addresses.append(f"http://{host}")
-        upstream = image.registry if is_proxy else ""
+            self._base_urls.append(f"http://{host}")
+        upstream = image.registry if is_other_host else ""
         self._authenticator = Authenticator(session, self._image, upstream)
         self._authorization: dict[str, str] = {}
 
@@ -131,39 +131,41 @@ class Registry:
 
         The caller verifies the digest. Raises ImageError.
         """
-        received = 0
+        received_bytes = 0
         tries = 0
-        while received < blob.size:
-            start = received
-            headers = {"Range": f"bytes={start}-"} if start else {}
+        while received_bytes < blob.size:
+            resume_offset = received_bytes
+            headers = {"Range": f"bytes={resume_offset}-"} if resume_offset else {}
             try:
                 async with self._request("GET", f"blobs/{blob.digest}", headers) as response:
                     # A server that ignores Range starts again at the first byte.
-                    position = start if response.status == HTTPStatus.PARTIAL_CONTENT else 0
+                    is_resumed = response.status == HTTPStatus.PARTIAL_CONTENT
+                    response_offset = resume_offset if is_resumed else 0
                     async for chunk in response.content.iter_any():
-                        new_data = chunk[received - position :]  # skips what was yielded before
-                        position += len(chunk)
-                        received += len(new_data)
-                        if received > blob.size:
+                        repeated_bytes = received_bytes - response_offset
+                        new_data = chunk[repeated_bytes:]
+                        response_offset += len(chunk)
+                        received_bytes += len(new_data)
+                        if received_bytes > blob.size:
                             raise ImageError(f"{blob.digest} is longer than {blob.size} bytes")
                         yield new_data
-                    if received < blob.size:
+                    if received_bytes < blob.size:
                         raise aiohttp.ClientPayloadError("the connection was closed")
             except RateLimited as error:
                 tries += 1
                 await _wait_for_rate_limit(error, tries)
             except NETWORK_ERRORS as error:
-                has_progressed = received > start
+                has_progressed = received_bytes > resume_offset
                 tries = 1 if has_progressed else tries + 1
                 if tries >= TRIES:
-                    text = f"{blob.digest} was truncated after {received} of {blob.size} bytes"
+                    text = (
+                        f"{blob.digest} was truncated after {received_bytes} of {blob.size} bytes"
+                    )
                     raise ImageError(f"{text}: {_reason(error)}") from error
                 await asyncio.sleep(_backoff_s(tries))
 
     async def _fetch_json(self, path: str, accept: str, tag_or_digest: str) -> tuple[Any, str]:
-        """Return a JSON document and its digest, which is verified unless it was asked for by
-        tag.
-        """
+        """Return a JSON document and its digest. A requested digest is verified."""
         data, _ = await self._fetch("GET", path, accept)
         digest = digest_of(data)
         if tag_or_digest.startswith("sha256:") and digest != tag_or_digest:
@@ -201,25 +203,22 @@ class Registry:
         """
         response = await self._send(method, path, headers)
         # After a redirect, the response may come from another host, such as a CDN.
-        is_from_registry = response.url.origin() == URL(self._addresses[0]).origin()
+        is_from_registry = response.url.origin() == URL(self._base_urls[0]).origin()
         if response.status == HTTPStatus.UNAUTHORIZED:
             response.release()
             if is_from_registry:
                 self._authorization = await self._authenticator.authenticate(response, self._login)
                 response = await self._send(method, path, headers)
             else:
-                anonymous = await self._authenticator.authenticate(response, login=None)
+                anonymous_auth = await self._authenticator.authenticate(response, login=None)
                 response = await self._session.request(
-                    method, response.url, headers=headers | anonymous
+                    method, response.url, headers=headers | anonymous_auth
                 )
         async with response:
             if not response.ok:
                 error = await read_error(response, self._image)
-                if (
-                    is_from_registry
-                    or isinstance(error, RateLimited)
-                    or path.startswith("manifests/")
-                ):
+                is_redirected_blob = not is_from_registry and not path.startswith("manifests/")
+                if isinstance(error, RateLimited) or not is_redirected_blob:
                     raise error
                 # A blob's signed URL may have expired, and the next try gets a new one.
                 raise TemporaryError(f"{response.url.host}: {error}")
@@ -231,17 +230,17 @@ class Registry:
         """Send a request to the first reachable address, and use only that one afterwards."""
         all_headers = {**headers, **self._authorization}
         while True:
-            url = f"{self._addresses[0]}{self._repository_path}/{path}"
+            url = f"{self._base_urls[0]}{self._repository_path}/{path}"
             try:
                 response = await self._session.request(
                     method, url, params=self._query, headers=all_headers, allow_redirects=True
                 )
             except aiohttp.ClientConnectionError:
-                if len(self._addresses) == 1:
+                if len(self._base_urls) == 1:
                     raise
-                del self._addresses[0]
+                del self._base_urls[0]
             else:
-                del self._addresses[1:]
+                del self._base_urls[1:]
                 return response
 
 

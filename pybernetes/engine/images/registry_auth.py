@@ -49,9 +49,10 @@ class Authenticator:
         if realm.scheme not in ("http", "https"):
             raise ImageError(f"{registry} requires a token, but names no realm")
         token_host = realm.host_port_subcomponent or ""
-        if self._upstream and belongs_to_registry(
+        is_upstream_challenge = self._upstream and belongs_to_registry(
             token_host, registry=self._upstream, mirror=registry
-        ):
+        )
+        if is_upstream_challenge:
             # The mirror has passed on the upstream registry's challenge. The login is for the
             # mirror, so it must not be sent there.
             login = None

@@ -41,7 +41,7 @@ class Seal(NamedTuple):
         return current.digest == self.digest and current.opaque >= self.opaque
 
 
-def compute(layer: int, *, mirror: bool = False) -> Seal:
+def compute(layer_fd: int, *, mirror: bool = False) -> Seal:
     """Return the seal of an open directory; this may be slow. Raises OSError.
 
     `mirror` needs CAP_SYS_ADMIN.
@@ -54,40 +54,41 @@ def compute(layer: int, *, mirror: bool = False) -> Seal:
     pending = ["./"]
     while pending:
         item = pending.pop()
-        if not item.endswith("/"):
+        is_description = not item.endswith("/")
+        if is_description:
             digest.update(os.fsencode(item))
             entry_count += 1
             continue
         try:
-            directory = os.open(item.removesuffix("/"), DIRECTORY_FLAGS, dir_fd=layer)
+            directory_fd = os.open(item.removesuffix("/"), DIRECTORY_FLAGS, dir_fd=layer_fd)
         except OSError as error:
             if error.errno != errno.ENAMETOOLONG:
                 raise
             continue  # the seal leaves out the contents of a directory whose path is too long
         try:
-            children = [item + child for child in _scan_directory(directory, mirror=mirror)]
+            children = [item + child for child in _scan_directory(directory_fd, mirror=mirror)]
             pending += sorted(children, reverse=True)
-            if USER_OPAQUE_XATTR in xattr_names(directory):
+            if USER_OPAQUE_XATTR in xattr_names(directory_fd):
                 opaque_count += 1
         finally:
-            os.close(directory)
+            os.close(directory_fd)
     return Seal(
         digest=digest.hexdigest(), entries=entry_count, is_mirrored=mirror, opaque=opaque_count
     )
 
 
-def _scan_directory(directory: int, *, mirror: bool) -> Iterator[str]:
+def _scan_directory(directory_fd: int, *, mirror: bool) -> Iterator[str]:
     """Yield each entry's description, and `NAME/` for a subdirectory that its owner can list."""
     has_xattr_whiteouts = False
     if mirror:
         # The value "x" does not make a directory opaque. It tells overlayfs that some regular files
         # in the directory are whiteouts, marked by an xattr.
-        has_xattr_whiteouts = _mirror(directory, "opaque") == b"x"
-    with os.scandir(directory) as entries:
+        has_xattr_whiteouts = _mirror_xattr(directory_fd, "opaque") == b"x"
+    with os.scandir(directory_fd) as entries:
         for entry in entries:
             info = entry.stat(follow_symlinks=False)
             if has_xattr_whiteouts and stat.S_ISREG(info.st_mode):
-                _mirror(f"/proc/self/fd/{directory}/{entry.name}", "whiteout")
+                _mirror_xattr(f"/proc/self/fd/{directory_fd}/{entry.name}", "whiteout")
             yield _describe(entry.name, info)
             if stat.S_ISDIR(info.st_mode) and info.st_mode & LISTABLE == LISTABLE:
                 yield f"{entry.name}/"
@@ -104,7 +105,7 @@ def _describe(name: str, info: os.stat_result) -> str:
     return f"{name}\0{mode} {size_and_time}\0"
 
 
-def _mirror(file: int | str, name: str) -> bytes:
+def _mirror_xattr(file: int | str, name: str) -> bytes:
     """If a file has the `trusted` or the `user` variant of an overlay xattr, set the other too.
 
     Return the value of the xattr, or b"" if the file has neither variant.

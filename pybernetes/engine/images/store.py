@@ -116,22 +116,24 @@ class Store:
 
     def open(self, *, may_share: bool = True) -> None:
         """Create the directories. The first call decides for good where the layers are kept."""
-        for name in ("images", "names"):
-            (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
+        for subdirectory in ("images", "names"):
+            (self.path / subdirectory).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.chmod(0o700)
         with directory_locks.locked(self.path / "images", directory_locks.EXCLUSIVE, wait=True):
-            chosen = self._chosen_layer_store()
-            shared = None
-            if may_share and not chosen:
-                shared = location.for_new_cluster(self.path)
-            self.layers = chosen or LayerStore(shared or self.path, is_shared=shared is not None)
+            chosen_store = self._chosen_layer_store()
+            shared_path = None
+            if may_share and not chosen_store:
+                shared_path = location.for_new_cluster(self.path)
+            self.layers = chosen_store or LayerStore(
+                shared_path or self.path, is_shared=shared_path is not None
+            )
             self.layers.open()
-            if shared is not None:
-                replace_file(self.path / "shared", os.fsencode(shared), fsync=False)
+            if shared_path is not None:
+                replace_file(self.path / "shared", os.fsencode(shared_path), fsync=False)
         with self.layers.exclusive():
-            self._keep_layers()
+            self._register_with_layer_store()
 
-    def _keep_layers(self) -> None:
+    def _register_with_layer_store(self) -> None:
         """Make a shared store keep this cluster's layers. The caller holds that store's lock."""
         if not self._is_cache:
             self.layers.register(self.path / "images")
@@ -163,15 +165,17 @@ class Store:
         return cast(_NameRecord, record) if record else None
 
     def _read_image(self, name_record: _NameRecord) -> StoredImage | None:
-        record = read_record(self._image_path(name_record["id"]))
-        if not record or not all(self.layer(layer).exists() for layer in record["layers"]):
+        image_record = read_record(self._image_path(name_record["id"]))
+        if not image_record:
+            return None
+        if not all(self.layer(layer).exists() for layer in image_record["layers"]):
             return None
         built_at = name_record.get("built_at")
         return StoredImage(
             id=name_record["id"],
-            layers=tuple(record["layers"]),
-            size_bytes=record["size"],
-            document=record["document"],
+            layers=tuple(image_record["layers"]),
+            size_bytes=image_record["size"],
+            document=image_record["document"],
             digest=name_record.get("digest", ""),
             keys=tuple(name_record.get("keys", [""])),
             built_at=datetime.fromisoformat(built_at) if built_at else None,
@@ -206,10 +210,14 @@ class Store:
 
     def add(self, image: StoredImage) -> None:
         """Record an image whose layers are present and locked. Tag it before unlocking them."""
-        record = {"layers": [*image.layers], "size": image.size_bytes, "document": image.document}
+        image_record = {
+            "layers": [*image.layers],
+            "size": image.size_bytes,
+            "document": image.document,
+        }
         with self.layers.exclusive():
-            self._keep_layers()
-            _write_record(self._image_path(image.id), record)
+            self._register_with_layer_store()
+            _write_record(self._image_path(image.id), image_record)
         self.use(image)
 
     def tag(self, image: StoredImage, names: Iterable[str]) -> None:
@@ -266,7 +274,7 @@ class Store:
         """Remove an image and its unshared layers; return False if a container uses it."""
         with self.layers.exclusive():
             name_records = self._names_by_image().get(image_id, [])
-            released = self._forget(image_id, name_records)
+            released = self._forget_unless_in_use(image_id, name_records)
         if released is None:
             return False
         self.layers.sweep(released)
@@ -279,8 +287,9 @@ class Store:
             names_by_image = self._names_by_image()
             for image_id in self._image_ids():
                 name_records = names_by_image.get(image_id, [])
-                if all(record.get("implied") for record in name_records):  # or it has no name
-                    released += self._forget(image_id, name_records) or []
+                has_explicit_name = any(not record.get("implied") for record in name_records)
+                if not has_explicit_name:
+                    released += self._forget_unless_in_use(image_id, name_records) or []
         if released:
             self.layers.sweep(released)
 
@@ -309,19 +318,21 @@ class Store:
             names_by_image = self._names_by_image()
             for image_id in self._image_ids():
                 if self.find(image_id) is None:
-                    self._forget(image_id, names_by_image.get(image_id, []))
+                    self._forget_unless_in_use(image_id, names_by_image.get(image_id, []))
 
-    def _forget(self, image_id: str, name_records: Collection[_NameRecord]) -> list[str] | None:
+    def _forget_unless_in_use(
+        self, image_id: str, name_records: Collection[_NameRecord]
+    ) -> list[str] | None:
         """Remove an image's records and return its layers; None if it is in use."""
-        record = read_record(self._image_path(image_id)) or {}
-        layers: list[str] = record.get("layers", [])
+        image_record = read_record(self._image_path(image_id)) or {}
+        layer_names: list[str] = image_record.get("layers", [])
         # Only the top layer is tested: containers of other images may have locked the lower ones.
-        if layers and self._is_in_use(layers[0]):
+        if layer_names and self._is_in_use(layer_names[0]):
             return None
         for name_record in name_records:
             self._name_path(name_record["name"]).unlink(missing_ok=True)
         self._image_path(image_id).unlink(missing_ok=True)
-        return layers
+        return layer_names
 
     def _is_in_use(self, layer: str) -> bool:
         if not self.layer(layer).exists():
@@ -334,10 +345,10 @@ class Store:
 
     def _names_by_image(self) -> dict[str, list[_NameRecord]]:
         """Return the records of all names, by image ID."""
-        names: dict[str, list[_NameRecord]] = {}
+        records_by_image: dict[str, list[_NameRecord]] = {}
         for record in records(self.path / "names"):
-            names.setdefault(record["id"], []).append(cast(_NameRecord, record))
-        return names
+            records_by_image.setdefault(record["id"], []).append(cast(_NameRecord, record))
+        return records_by_image
 
     # --- layers -------------------------------------------------------------------------------
 
@@ -386,10 +397,10 @@ class UnpackingStore(Store):
         super().__init__(path, borrowed_layers=borrowed_layers)
         self.owners = owners
 
-    def layer_name(self, chain: str) -> str:
+    def layer_name(self, chain_id: str) -> str:
         """Return the directory name that this process gives the layer with this OCI chain ID."""
         suffix = OWNERS_SUFFIX if user_namespace.has_subordinate_ids() else ""
-        return kind(self.owners) + chain[1:] + suffix  # the kind replaces the first character
+        return kind(self.owners) + chain_id[1:] + suffix  # the kind replaces the first character
 
     def is_outdated(self, layer: str) -> bool:
         """Return whether this process would unpack a layer differently."""

@@ -131,10 +131,10 @@ class Console:
     ) -> None:
         """`outputs` maps descriptors to stream names. `terminal` is the PTY master, if any."""
         self._log = log
-        self._outputs = outputs
+        self._open_outputs = outputs
         self._stdin = stdin
         self._listener = listener
-        self._terminal = terminal
+        self._pty_master = terminal
         # A PTY master cannot be closed for input alone.
         self._is_stdin_once = spec.stdin_once and terminal is None
         self._clients: dict[int, Client] = {}
@@ -156,7 +156,7 @@ class Console:
             client.flush_and_close()
 
     def _copy_until_exit(self, exit_fd: int) -> None:
-        while self._outputs:
+        while self._open_outputs:
             poll = self._create_poll()
             poll.register(exit_fd, select.POLLIN)
             ready = dict(poll.poll())
@@ -167,20 +167,20 @@ class Console:
     def _copy_remaining_output(self, kill_remaining: Callable[[], None]) -> None:
         for client in self._clients.values():
             client.restart_stall_timeout()
-        while self._outputs:
+        while self._open_outputs:
             kill_remaining()
             ready = dict(self._create_poll().poll(EXIT_POLL_MS))
             self._handle_events(ready)
             self._drop_stalled_clients()
-            if self._terminal in self._outputs and not is_readable(self._terminal):
-                self._close_output(self._terminal)  # gVisor does not report a PTY's end
+            if self._pty_master in self._open_outputs and not is_readable(self._pty_master):
+                self._close_output(self._pty_master)  # gVisor does not report a PTY's end
 
     def _create_poll(self) -> "select.poll":
         """Return a poll for the events that the buffers have room or data for."""
         poll = select.poll()
         reads_output = not self._has_lagging_client()
         if reads_output:
-            for descriptor in self._outputs:
+            for descriptor in self._open_outputs:
                 poll.register(descriptor, select.POLLIN)
         if len(self._clients) < CLIENTS_MAX:
             poll.register(self._listener, select.POLLIN)
@@ -193,17 +193,17 @@ class Console:
             poll.register(descriptor, events)
         if self._pending_input and self._stdin is not None:
             # A PTY master is already registered as an output, if output is being read.
-            if self._stdin != self._terminal:
+            if self._stdin != self._pty_master:
                 poll.register(self._stdin, select.POLLOUT)
             elif reads_output:
                 poll.modify(self._stdin, select.POLLIN | select.POLLOUT)
         return poll
 
-    def _handle_events(self, ready: dict[int, int]) -> None:
-        for descriptor, events in ready.items():
+    def _handle_events(self, events_by_descriptor: dict[int, int]) -> None:
+        for descriptor, events in events_by_descriptor.items():
             if descriptor == self._stdin and events & (select.POLLOUT | select.POLLERR):
                 self._flush_input()
-            if descriptor in self._outputs:
+            if descriptor in self._open_outputs:
                 if events != select.POLLOUT:  # a PTY master may be writable but not readable
                     self._forward_output(descriptor)
             elif descriptor == self._listener.fileno():
@@ -223,14 +223,14 @@ class Console:
         if not data:
             self._close_output(descriptor)
             return
-        stream = self._outputs[descriptor]
+        stream = self._open_outputs[descriptor]
         self._log.feed(stream, data)
         kind = FrameKind.STDOUT if stream == "stdout" else FrameKind.STDERR
         for client in self._clients.values():
             client.send_frame(kind, data)
 
     def _close_output(self, descriptor: int) -> None:
-        stream = self._outputs.pop(descriptor)
+        stream = self._open_outputs.pop(descriptor)
         self._log.end(stream)
         if descriptor == self._stdin:
             self._stdin = None
@@ -271,8 +271,8 @@ class Console:
                     client.connection.shutdown(socket.SHUT_RD)  # the next read drops the client
             case FrameKind.RESIZE if len(payload) == TERMINAL_SIZE.size:
                 rows, columns = TERMINAL_SIZE.unpack(payload)
-                if self._terminal in self._outputs:
-                    resize(self._terminal, rows=rows, columns=columns)
+                if self._pty_master in self._open_outputs:
+                    resize(self._pty_master, rows=rows, columns=columns)
 
     def _has_lagging_client(self) -> bool:
         return any(client.is_lagging for client in self._clients.values())
@@ -334,7 +334,7 @@ class Pipes(NamedTuple):
     """The descriptor that the shim writes, if the container takes input."""
 
 
-def streams(spec: Spec) -> Pipes:
+def create_pipes(spec: Spec) -> Pipes:
     """Create the pipes of a container.
 
     A container with a TTY gets none. It creates a PTY in its own /dev, so that the terminal's path

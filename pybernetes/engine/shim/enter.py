@@ -35,7 +35,7 @@ def enter(
         spec = spec._replace(env={"TERM": "xterm", **spec.env})
     container_pid = Started.read(directory).pid
     try:
-        container_exit = exit_descriptor(container_pid)  # becomes readable when it exits
+        container_exit_fd = exit_descriptor(container_pid)  # becomes readable when it exits
         isolation.prepare_to_join(spec, container_pid)
     except OSError as error:  # the container has just exited
         _write_error(streams, f"cannot enter the container: {error}")
@@ -51,10 +51,10 @@ def enter(
         _be_command(spec, streams, container_pid)
     for descriptor in streams:
         os.close(descriptor)
-    code = _wait_or_kill(pid, interruptions=[client.fileno(), container_exit])
+    code = _wait_or_kill(pid, interrupting_fds=[client.fileno(), container_exit_fd])
     _send_exit_code(client, code)
     if watches_background:
-        _watch_background(container_exit)
+        _watch_background(container_exit_fd)
 
 
 def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
@@ -71,11 +71,11 @@ def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
         os._exit(code)
 
 
-def _wait_or_kill(pid: int, *, interruptions: Sequence[int]) -> int:
-    """Return a child's exit code; kill the child if one of `interruptions` becomes readable."""
-    child_exit = exit_descriptor(pid)
-    readable, _, _ = select.select([child_exit, *interruptions], [], [])
-    if readable != [child_exit]:
+def _wait_or_kill(pid: int, *, interrupting_fds: Sequence[int]) -> int:
+    """Return a child's exit code; kill the child if one of `interrupting_fds` becomes readable."""
+    child_exit_fd = exit_descriptor(pid)
+    readable, _, _ = select.select([child_exit_fd, *interrupting_fds], [], [])
+    if readable != [child_exit_fd]:
         os.kill(pid, signal.SIGKILL)  # the child may not lead a process group yet
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
@@ -83,7 +83,7 @@ def _wait_or_kill(pid: int, *, interruptions: Sequence[int]) -> int:
     return exit_codes.of_status(status)
 
 
-def _watch_background(container_exit: int) -> None:
+def _watch_background(container_exit_fd: int) -> None:
     """Stay while the command's background processes run, and end them with the container."""
 
     def exit_if_childless(*_: object) -> None:
@@ -93,7 +93,7 @@ def _watch_background(container_exit: int) -> None:
 
     signal.signal(signal.SIGCHLD, exit_if_childless)
     exit_if_childless()
-    select.select([container_exit], [], [])
+    select.select([container_exit_fd], [], [])
     leftovers.end_descendants()
 
 

@@ -20,7 +20,7 @@ def protect_interpreter() -> None:
     if os.statvfs("/proc/self/exe").f_flag & MS.RDONLY:
         return
     try:
-        mount_fd = copy_mount(os.path.realpath("/proc/self/exe"), MS.RDONLY, deep=False)
+        mount_fd = copy_mount(os.path.realpath("/proc/self/exe"), MS.RDONLY, recursive=False)
     except OSError:  # without the right to mount, root's files are not at risk
         return
     os.execv(f"/proc/self/fd/{mount_fd}", sys.orig_argv)

@@ -27,7 +27,7 @@ from pybernetes.linux.pids import exit_descriptor, start_time
 
 from ..spec import EXIT_FILE, LOG_FILE, STATE_FILE, Exited, Spec, Started, StartError, describe
 from . import exit_codes, leftovers
-from .console import READ_BYTES, Console, listen, streams
+from .console import READ_BYTES, Console, create_pipes, listen
 from .descriptors import Streams, receive
 from .log import Log, now
 from .namespaced.devices import mount_console
@@ -54,17 +54,23 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
     os.umask(PRIVATE_UMASK)
     _lock_layers(spec)
     listener = listen(directory)
-    pipes = streams(spec)
+    pipes = create_pipes(spec)
     started_at = now()
     pid, to_child = _fork_first_process(spec, pipes.container_ends)
     end_descriptor = _open_end_descriptor(spec, pid)
-    shim = os.getpid()
-    state = Started(started_at, pid=pid, shim=shim, shim_started=start_time(shim) or "", boot=boot)
-    _record_start(directory, state, is_durable=spec.runs_once)
+    shim_pid = os.getpid()
+    started = Started(
+        started_at=started_at,
+        pid=pid,
+        shim=shim_pid,
+        shim_started=start_time(shim_pid) or "",
+        boot=boot,
+    )
+    _record_start(directory, started, is_durable=spec.runs_once)
     cgroups.set_oom_score(SHIM_OOM_SCORE)
     try:
         with to_child:
-            terminal = _wait_for_exec(to_child)
+            terminal = _send_go_and_wait_for_exec(to_child)
     except StartError:
         os.waitpid(pid, 0)
         os.unlink(f"{directory}/{STATE_FILE}")
@@ -82,8 +88,8 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         spec=spec,
         terminal=terminal,
     )
-    status = _watch(spec, console, pid=pid, end=end_descriptor)
-    _record_exit(directory, spec, status)
+    wait_status = _copy_until_all_exit(spec, console, first_pid=pid, end_descriptor=end_descriptor)
+    _record_exit(directory, spec, wait_status)
 
 
 def _lock_layers(spec: Spec) -> None:
@@ -108,25 +114,25 @@ def _fork_first_process(spec: Spec, pipes: Streams | None) -> tuple[int, socket.
     return pid, to_child
 
 
-def _be_first_process(spec: Spec, pipes: Streams | None, shim: socket.socket) -> NoReturn:
+def _be_first_process(spec: Spec, pipes: Streams | None, to_shim: socket.socket) -> NoReturn:
     """In the child: set up the container and exec its program, or send the error to the shim."""
 
     def open_streams() -> Streams:
-        if not shim.recv(len(GO)):
+        if not to_shim.recv(len(GO)):
             raise StartError("the shim has exited")
         if pipes is not None:
             return pipes
         master, peer = make_terminal("/dev/ptmx")
         if spec.mode.has_namespaces:
             mount_console(spec, peer)
-        socket.send_fds(shim, [TERMINAL], [master])
+        socket.send_fds(to_shim, [TERMINAL], [master])
         return peer, peer, peer
 
     try:
         prctl.die_with_parent()
         become_program(spec, open_streams=open_streams)
     except Exception as error:  # only the shim can report it, even if it is a bug
-        shim.sendall(describe(error).encode())
+        to_shim.sendall(describe(error).encode())
     finally:
         os._exit(exit_codes.NOT_FOUND)
 
@@ -139,21 +145,21 @@ def _open_end_descriptor(spec: Spec, pid: int) -> int:
     if not spec.builder:
         return exit_descriptor(pid)
     # An epoll descriptor is itself readable as soon as one of its members is.
-    with select.epoll() as either:
-        either.register(exit_descriptor(pid), select.EPOLLIN)
-        either.register(exit_descriptor(spec.builder), select.EPOLLIN)
-        return os.dup(either.fileno())
+    with select.epoll() as either_exit:
+        either_exit.register(exit_descriptor(pid), select.EPOLLIN)
+        either_exit.register(exit_descriptor(spec.builder), select.EPOLLIN)
+        return os.dup(either_exit.fileno())
 
 
-def _wait_for_exec(child: socket.socket) -> int | None:
+def _send_go_and_wait_for_exec(to_child: socket.socket) -> int | None:
     """Let the child run its program; return the master of its PTY, if any. Raises StartError."""
     terminal = None
     error_text = b""
     with suppress(BrokenPipeError):  # the child has failed already; its error follows
-        child.sendall(GO)
+        to_child.sendall(GO)
     with suppress(ConnectionResetError):  # after that error, if the child has not read GO
         while True:
-            data, descriptors = receive(child, READ_BYTES, descriptors_max=1)
+            data, descriptors = receive(to_child, READ_BYTES, descriptors_max=1)
             if not data:
                 break
             if descriptors:
@@ -164,21 +170,23 @@ def _wait_for_exec(child: socket.socket) -> int | None:
     return terminal
 
 
-def _watch(spec: Spec, console: Console, *, pid: int, end: int) -> int:
+def _copy_until_all_exit(
+    spec: Spec, console: Console, *, first_pid: int, end_descriptor: int
+) -> int:
     """Copy the streams until the container has no process; return the first one's wait status."""
 
     def kill_all() -> None:
-        leftovers.kill(process_group=pid, cgroups=spec.cgroups)
+        leftovers.kill(process_group=first_pid, cgroups=spec.cgroups)
 
     gc.freeze()  # or a collection would copy the pages that all shims share
     gc.enable()
     # The container's orphaned processes become children of the shim, which must reap them.
-    signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(except_pid=pid))
-    leftovers.reap(except_pid=pid)
-    console.run(end, kill_all)
-    select.select([end], [], [])  # the container may have closed its output early
+    signal.signal(signal.SIGCHLD, lambda *_: leftovers.reap(except_pid=first_pid))
+    leftovers.reap(except_pid=first_pid)
+    console.run(end_descriptor, kill_all)
+    select.select([end_descriptor], [], [])  # the container may have closed its output early
     kill_all()
-    _, status = os.waitpid(pid, 0)
+    _, status = os.waitpid(first_pid, 0)
     leftovers.end_descendants()
     return status
 
@@ -196,11 +204,11 @@ def _record_start(directory: str, state: Started, *, is_durable: bool) -> None:
         os.close(descriptor)
 
 
-def _record_exit(directory: str, spec: Spec, status: int) -> None:
+def _record_exit(directory: str, spec: Spec, wait_status: int) -> None:
     exited = Exited(
-        code=exit_codes.of_status(status),
+        code=exit_codes.of_status(wait_status),
         finished_at=now(),
-        signal=os.WTERMSIG(status) if os.WIFSIGNALED(status) else 0,
+        signal=os.WTERMSIG(wait_status) if os.WIFSIGNALED(wait_status) else 0,
         oom_killed=bool(spec.oom) and _count_oom_kills(spec.oom) > 0,
     )
     _write_record(f"{directory}/{EXIT_FILE}", exited)

@@ -40,7 +40,7 @@ def serve() -> None:
     prctl.set_name("pybernetes-shim")
     # What all forks need is computed here, because a fork copies each page that it touches.
     host_secrets.can_mask()  # called only to cache its result for the forks
-    arguments = _find_arguments()
+    argv_memory = _find_argv_memory()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     # A collection in a fork would write to the shared pages, and thereby copy them.
     gc.disable()
@@ -53,18 +53,18 @@ def serve() -> None:
         with socket.socket(fileno=descriptors[0]) as client:
             if os.fork() == 0:
                 control.close()
-                _handle(client, arguments)
+                _handle(client, argv_memory)
                 os._exit(0)
 
 
-def _handle(client: socket.socket, arguments: memoryview) -> None:
-    """In a fork, serve one request. `arguments` is the writable memory of the command line."""
+def _handle(client: socket.socket, argv_memory: memoryview) -> None:
+    """In a fork, serve one request."""
     _detach_from_server()
     try:
         request, descriptors = read_request(client)
     except EOFError:  # the client has exited or cancelled the request
         return
-    _overwrite_arguments(arguments, request["verb"], request["directory"])
+    _overwrite_argv(argv_memory, request["verb"], request["directory"])
     try:
         _perform(request, descriptors, client)
     except Exception as error:  # only the client can report it, even if it is a bug
@@ -126,7 +126,7 @@ def _read_exactly(client: socket.socket, size: int) -> bytes:
     return data
 
 
-def _find_arguments() -> memoryview:
+def _find_argv_memory() -> memoryview:
     """Return the writable memory of this process's command line, from the argument "serve" on.
 
     The arguments lie one after another in memory, each followed by a NUL byte.
@@ -138,8 +138,8 @@ def _find_arguments() -> memoryview:
     return memoryview(command_line).cast("B")[offset:]
 
 
-def _overwrite_arguments(arguments: memoryview, verb: str, directory: str) -> None:
+def _overwrite_argv(argv_memory: memoryview, verb: str, directory: str) -> None:
     """Put a request into the command line, by which the engine later finds this process."""
-    capacity = len(arguments)
+    capacity = len(argv_memory)
     text = f"{verb}\0{directory}".encode()[: capacity - 1]
-    arguments[:] = text.ljust(capacity, b"\0")
+    argv_memory[:] = text.ljust(capacity, b"\0")

@@ -155,14 +155,14 @@ def _parse_port_range(text: str) -> list[str]:
 
 
 def _parse_health_check(instruction: Instruction) -> dict[str, Any]:
-    check: dict[str, Any] = {"Test": parse_health_test(instruction)}
-    if check["Test"] == ["NONE"]:
-        return check
+    health_check: dict[str, Any] = {"Test": parse_health_test(instruction)}
+    if health_check["Test"] == ["NONE"]:
+        return health_check
     for flag in instruction.flags:
         number = _parse_health_flag(flag, instruction.flag(flag))
         if number != 0:  # 0 stands for the default
-            check[HEALTH_CHECK_FIELDS[flag]] = number
-    return check
+            health_check[HEALTH_CHECK_FIELDS[flag]] = number
+    return health_check
 
 
 def _parse_health_flag(flag: str, text: str) -> int:

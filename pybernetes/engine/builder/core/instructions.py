@@ -97,7 +97,7 @@ class Instruction:
 def parse_instructions(lines: Iterable[str], escape: str = DEFAULT_ESCAPE) -> Iterator[Instruction]:
     """Yield the instructions in these lines. Raises BuildError."""
     reader = _LineReader(lines)
-    while first_line := reader.read_code():
+    while first_line := reader.read_code_line():
         line_number = reader.line_number
         with at_line(line_number):  # turns a ValueError into a BuildError for this line
             text = _join_continuation_lines(first_line, reader, escape)
@@ -154,14 +154,14 @@ class _LineReader:
         self.line_number = 0
         """The number of the line that was read last."""
 
-    def read(self) -> str | None:
+    def read_line(self) -> str | None:
         """Return the next line; None at the end."""
         self.line_number += 1
         return next(self._lines, None)
 
-    def read_code(self) -> str:
+    def read_code_line(self) -> str:
         """Return the next line that is neither blank nor a comment; empty at the end."""
-        while (line := self.read()) is not None:
+        while (line := self.read_line()) is not None:
             if line.strip() and not line.lstrip().startswith("#"):
                 return line
         return ""
@@ -176,10 +176,10 @@ def _join_continuation_lines(line: str, reader: _LineReader, escape: str) -> str
         if not is_continued:
             return "".join([*parts, line]).strip()
         parts.append(trimmed.removesuffix(escape))
-        line = reader.read_code()
+        line = reader.read_code_line()
 
 
-def _parse_instruction(text: str, line: int, escape: str) -> Instruction:
+def _parse_instruction(text: str, line_number: int, escape: str) -> Instruction:
     keyword, rest = _split_first_word(text)
     name = keyword.upper()
     if name not in INSTRUCTION_NAMES:
@@ -188,7 +188,7 @@ def _parse_instruction(text: str, line: int, escape: str) -> Instruction:
     if not arguments and name not in ("CMD", "ENTRYPOINT"):
         raise ValueError(f"{name} needs an argument")
     return Instruction(
-        line=line, text=text, name=name, flags=flags, arguments=arguments, escape=escape
+        line=line_number, text=text, name=name, flags=flags, arguments=arguments, escape=escape
     )
 
 
@@ -224,7 +224,7 @@ def _read_heredoc(opener: re.Match[str], reader: _LineReader) -> Heredoc:
     # `expand` is called only to remove quotes. Escaping `$` keeps it from substituting variables.
     name = expand(opener["name"].replace("$", r"\$"), env={})
     lines: list[str] = []
-    while (line := reader.read()) is not None:
+    while (line := reader.read_line()) is not None:
         if opener["strips_tabs"]:
             line = line.lstrip("\t")
         if line == name:

@@ -55,8 +55,9 @@ class Pattern:
 
     def may_match_below(self, directory: str) -> bool:
         """Return False if the text before the first wildcard rules out a directory's files."""
-        start = f"{directory}/"
-        return start.startswith(self._literal_prefix) or self._literal_prefix.startswith(start)
+        directory_prefix = f"{directory}/"
+        literal = self._literal_prefix
+        return directory_prefix.startswith(literal) or literal.startswith(directory_prefix)
 
 
 def _token_to_regex(token: str, *, is_last: bool) -> str:
@@ -80,7 +81,7 @@ def _literal(token: str) -> str:
 
 class _Rule(NamedTuple):
     pattern: Pattern
-    excludes: bool
+    is_exclusion: bool
     """False for an exception, which starts with `!`."""
 
 
@@ -102,7 +103,7 @@ class IgnoreRules:
     def __init__(self, lines: Iterable[str]) -> None:
         """Parse the lines of a .dockerignore, without its comments. Raises ValueError."""
         self._rules = [_parse_rule(line.strip()) for line in lines if line.strip()]
-        self._latest_by_depth: dict[int, _Verdict] = {}
+        self._latest_verdict_by_depth: dict[int, _Verdict] = {}
         """The latest verdict at each depth.
 
         This small cache is enough for a directory walk, which asks again only about the ancestors
@@ -115,13 +116,13 @@ class IgnoreRules:
 
     def may_include_below(self, directory: str) -> bool:
         """Return whether an excluded directory must be searched for exceptions."""
-        exceptions = (rule for rule in self._rules if not rule.excludes)
+        exceptions = (rule for rule in self._rules if not rule.is_exclusion)
         return any(rule.pattern.may_match_below(directory) for rule in exceptions)
 
     def _verdict(self, path: str) -> _Verdict:
         """Decide about a path, starting from the rules that have applied to its directory."""
         depth = path.count("/")
-        latest = self._latest_by_depth.get(depth)
+        latest = self._latest_verdict_by_depth.get(depth)
         if latest and latest.path == path:
             return latest
         applied_rules: set[_Rule] = set()
@@ -131,12 +132,12 @@ class IgnoreRules:
         for rule in self._rules:
             # As in Docker, a rule that would change nothing for a directory is not passed on:
             # after `**/*.pyc` and `!src`, src/a.pyc stays excluded.
-            would_change = rule.excludes != is_excluded
+            would_change = rule.is_exclusion != is_excluded
             if rule in applied_rules or (would_change and rule.pattern.matches(path)):
                 applied_rules.add(rule)
-                is_excluded = rule.excludes
+                is_excluded = rule.is_exclusion
         verdict = _Verdict(path, is_excluded, applied_rules)
-        self._latest_by_depth[depth] = verdict
+        self._latest_verdict_by_depth[depth] = verdict
         return verdict
 
 
@@ -145,4 +146,4 @@ def _parse_rule(line: str) -> _Rule:
     if not text:
         raise ValueError("a pattern must follow !")
     pattern = Pattern(posixpath.normpath(text).lstrip("/"))
-    return _Rule(pattern, excludes=not line.startswith("!"))
+    return _Rule(pattern, is_exclusion=not line.startswith("!"))

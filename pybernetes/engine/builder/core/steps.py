@@ -133,22 +133,24 @@ def _parse_copy(instruction: Instruction, settings: Settings) -> Copy:
     excludes = instruction.flags.get("exclude", [])
     if any("$" in pattern for pattern in excludes):
         raise ValueError("--exclude has no variables")
-    mode = instruction.expand(instruction.flag("chmod"), env)
-    check_chmod(mode)
+    chmod = instruction.expand(instruction.flag("chmod"), env)
+    check_chmod(chmod)
 
-    texts = [(heredoc.name, _file_content(heredoc, env)) for heredoc in instruction.heredocs]
+    heredoc_files = [
+        (heredoc.name, _file_content(heredoc, env)) for heredoc in instruction.heredocs
+    ]
     return Copy(
         destination=_absolute_destination(destination, settings.working_dir),
         sources=tuple(source for source in sources if source not in urls),
         urls=tuple(urls),
-        texts=tuple(texts),
+        texts=tuple(heredoc_files),
         origin=origin,
         owner=instruction.expand(instruction.flag("chown"), env),
-        mode=mode,
+        mode=chmod,
         excludes=tuple(excludes),
         checksum=checksum,
         # As in BuildKit, --chmod turns off --link.
-        is_linked=instruction.flag("link") == "true" and not mode,
+        is_linked=instruction.flag("link") == "true" and not chmod,
         keeps_parents=instruction.flag("parents") == "true",
         unpacks_sources=is_add and instruction.flag("unpack") != "false",
         unpacks_urls=instruction.flag("unpack") == "true",

@@ -59,18 +59,18 @@ class _WordReader:
         self._keeps_quotes = keeps_quotes
         self._position = 0
 
-    def read_until(self, end: str, *, keeps_escapes: bool = False) -> str:
-        """Read up to and including the character `end`, which is not part of the value.
+    def read_until(self, terminator: str, *, keeps_escapes: bool = False) -> str:
+        """Read up to and including the character `terminator`, which is not part of the value.
 
         With `keeps_escapes`, an escaped character keeps a backslash before it, so that a pattern
         can tell a literal `*` from a wildcard.
         """
-        in_double_quotes = end == '"'
+        in_double_quotes = terminator == '"'
         parts = []
         length = 0
-        while (character := self._read_character()) != end:
+        while (character := self._read_character()) != terminator:
             if character == END_OF_TEXT:
-                raise ValueError(f"{end} is missing in {self._text}")
+                raise ValueError(f"{terminator} is missing in {self._text}")
             if character == "$":
                 part = self._read_variable()
             elif character == self._escape:
@@ -146,9 +146,9 @@ class _WordReader:
                 pattern = self.read_until("}", keeps_escapes=True)
                 return _remove_suffix(value, _split_pattern(pattern), longest=operator == "%%")
             case _:
-                return self._choose(name, operator, word=self.read_until("}"))
+                return self._evaluate_conditional(name, operator, word=self.read_until("}"))
 
-    def _choose(self, name: str, operator: str, word: str) -> str:
+    def _evaluate_conditional(self, name: str, operator: str, word: str) -> str:
         """Evaluate an operator that depends on whether a variable is set."""
         is_set = name in self._env
         if operator.startswith(":"):

@@ -65,14 +65,14 @@ def is_harmless(path: str) -> bool:
 
 def collect(spec: Spec) -> DevEntries:
     """Clone the host's devices that the container gets, while their paths are still reachable."""
-    sources = {path: path for path in STANDARD_DEVICES}
-    sources.update(spec.devices)
-    sources.pop(PTMX, None)  # as in runc; the host's would create PTYs outside /dev/pts
-    clones = _clone_devices(sources, spec.scratch)
+    host_path_by_target = {path: path for path in STANDARD_DEVICES}
+    host_path_by_target.update(spec.devices)
+    host_path_by_target.pop(PTMX, None)  # as in runc; the host's would create PTYs outside /dev/pts
+    clones = _clone_devices(host_path_by_target, spec.scratch)
     if spec.shm:
         clones["/dev/shm"] = copy_mount(spec.shm)
-    gets_all = spec.privileged and spec.mode.is_host_root
-    return DevEntries(clones, host_devices=_list_host_devices() if gets_all else {})
+    gets_all_host_devices = spec.privileged and spec.mode.is_host_root
+    return DevEntries(clones, host_devices=_list_host_devices() if gets_all_host_devices else {})
 
 
 def mount_dev(spec: Spec, entries: DevEntries) -> None:
@@ -111,14 +111,14 @@ def keeping_own_devices(spec: Spec) -> Iterator[None]:
             os.close(clone)
 
 
-def mount_console(spec: Spec, terminal: int) -> None:
+def mount_console(spec: Spec, terminal_fd: int) -> None:
     """Make the first process's PTY the console, to which init systems write.
 
     Differs: runc also does so in a volume, from which the mount may propagate to the host.
     """
     is_in_volume = is_below(CONSOLE, *(volume.target for volume in spec.mounts))
     if not is_in_volume:
-        mount_points.attach(copy_mount(f"/proc/self/fd/{terminal}"), CONSOLE)
+        mount_points.attach(copy_mount(f"/proc/self/fd/{terminal_fd}"), CONSOLE)
 
 
 def _link_to_proc(spec: Spec) -> None:
@@ -127,9 +127,9 @@ def _link_to_proc(spec: Spec) -> None:
     if os.path.exists("/proc/kcore"):
         symlinks["/dev/core"] = "/proc/kcore"
     volume_targets = {os.path.normpath(volume.target) for volume in spec.mounts}
-    for path, target in symlinks.items():
+    for path, link_target in symlinks.items():
         if path not in volume_targets:
-            os.symlink(target, path)
+            os.symlink(link_target, path)
 
 
 def _mount_terminals(spec: Spec) -> None:
@@ -140,14 +140,14 @@ def _mount_terminals(spec: Spec) -> None:
     os.symlink("pts/ptmx", PTMX)
 
 
-def _clone_devices(sources: Mapping[str, str], scratch: str) -> dict[str, int]:
-    """Return a clone for each entry of `sources`, which maps container paths to host paths.
+def _clone_devices(host_path_by_target: Mapping[str, str], scratch: str) -> dict[str, int]:
+    """Return a clone of each device, by its path in the container.
 
     The new nodes are created in a tmpfs, which is briefly mounted on the directory `scratch`.
     """
     mount("tmpfs", scratch, "tmpfs", MS.NOSUID, "size=64k")  # the clones keep it alive
     clones = {}
-    for number, (target, source) in enumerate(sources.items()):
+    for number, (target, source) in enumerate(host_path_by_target.items()):
         clones[target] = _clone_device(source, new_node=f"{scratch}/{number}")
     unmount(scratch)
     return clones

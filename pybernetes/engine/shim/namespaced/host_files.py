@@ -28,11 +28,11 @@ from ...spec import Spec
 from . import host_secrets, mount_points, overlays
 from .devices import device_flags
 
-_SKIPPED_TYPES = """
+_SKIPPED_TYPE_NAMES = """
 autofs binfmt_misc bpf cgroup cgroup2 configfs debugfs devpts devtmpfs efivarfs fusectl hugetlbfs
 mqueue nsfs overlay proc pstore rpc_pipefs securityfs sysfs tmpfs tracefs
 """
-SKIPPED_TYPES = frozenset(_SKIPPED_TYPES.split())
+SKIPPED_TYPES = frozenset(_SKIPPED_TYPE_NAMES.split())
 """The file systems that a container does not get from the host."""
 KERNEL_DIRECTORIES = ("/proc", "/sys", "/dev")
 TEMPORARY_DIRECTORIES = ("/tmp", "/run", "/var/tmp")
@@ -55,13 +55,13 @@ def mount_root(spec: Spec, host_mounts: Sequence[Mounted]) -> HostParts:
     """Mount the host's root on `<spec.scratch>/root`, and clone the other parts."""
     overlays.move_scratch_to_memory(spec)
     if spec.mode.is_host_root:
-        lower = overlays.mount_id_mapped("/", spec.scratch, spec)
-        _mount_private_copy(lower, spec.scratch, spec, flags=device_flags(spec))
-        mounts = _clone_host_mounts(spec, host_mounts)
+        id_mapped_root = overlays.mount_id_mapped("/", spec.scratch, spec)
+        _mount_private_copy(id_mapped_root, spec.scratch, spec, flags=device_flags(spec))
+        mount_clones = _clone_host_mounts(spec, host_mounts)
     else:
-        _mount_top_directories(spec)
-        mounts = {}
-    return HostParts(mounts, shared=_clone_shared_paths(spec))
+        _mount_rootless_root(spec)
+        mount_clones = {}
+    return HostParts(mount_clones, shared=_clone_shared_paths(spec))
 
 
 def complete_root(spec: Spec, parts: HostParts) -> list[str]:
@@ -71,15 +71,15 @@ def complete_root(spec: Spec, parts: HostParts) -> list[str]:
             mount_points.attach(clone, target)
     for directory in spec.hidden:
         _hide(directory, spec)
-    for target, shared in parts.shared.items():
-        if isinstance(shared, Symlink):
+    for target, clone_or_symlink in parts.shared.items():
+        if isinstance(clone_or_symlink, Symlink):
             mount_points.create_directory(os.path.dirname(target))
             with suppress(FileExistsError):  # the symlink was visible anyway
-                os.symlink(shared.target, target)
+                os.symlink(clone_or_symlink.target, target)
         else:
-            mount_points.attach(shared, target)
-    masked = host_secrets.mask(spec.masked)
-    return [*spec.hidden, *parts.shared, *masked]
+            mount_points.attach(clone_or_symlink, target)
+    mask_paths = host_secrets.mask(spec.masked)
+    return [*spec.hidden, *parts.shared, *mask_paths]
 
 
 def _hide(directory: str, spec: Spec) -> None:
@@ -97,15 +97,15 @@ def _mount_private_copy(source: str, scratch_dir: str, spec: Spec, *, flags: int
         # Overlays stack only two deep, so this fails if the host's files are on an overlay
         # themselves. Then only the masks protect them.
         with suppress(OSError):
-            public = host_secrets.mount_public(source, scratch_dir)
+            public_view = host_secrets.mount_public(source, scratch_dir)
             # A failed mount leaves its work directory unusable, so this attempt has its own.
             return overlays.mount_writable(
-                [public], scratch_dir, spec, flags=flags, work_name="public-work"
+                [public_view], scratch_dir, spec, flags=flags, work_name="public-work"
             )
     return overlays.mount_writable([source], scratch_dir, spec, flags=flags)
 
 
-def _mount_top_directories(spec: Spec) -> None:
+def _mount_rootless_root(spec: Spec) -> None:
     """On a rootless node, mount a separate overlay for each directory in the host's root.
 
     An overlay would reveal what a mount covers, which only root may do. So a directory with mounts
@@ -138,10 +138,12 @@ def _clone_host_mounts(spec: Spec, host_mounts: Sequence[Mounted]) -> dict[str, 
     """Clone the host's other file systems read-only, each without the mounts in it."""
     # `spec.files` has /etc/hosts, which is a mount of its own if the host is itself a container.
     excluded = [*spec.hidden, *spec.masked, *spec.files]
-    types = {mount.path: mount.type for mount in host_mounts if mount.type not in SKIPPED_TYPES}
-    types.pop("/", None)
+    type_by_path = {
+        mount.path: mount.type for mount in host_mounts if mount.type not in SKIPPED_TYPES
+    }
+    type_by_path.pop("/", None)
     clones = {}
-    for number, path in enumerate(sorted(types)):
+    for number, path in enumerate(sorted(type_by_path)):
         # Even root cannot access some mounts, such as a user's own FUSE mounts.
         if mounting.is_below(path, *excluded) or not os.access(path, os.F_OK):
             continue
@@ -150,12 +152,12 @@ def _clone_host_mounts(spec: Spec, host_mounts: Sequence[Mounted]) -> dict[str, 
             scratch_dir = f"{spec.scratch}/mounts/{number}"
             source = _mount_id_mapped_if_possible(path, scratch_dir, spec)
             # squashfs mounts are packages without secrets, and there are often many.
-            if spec.public_only and types[path] != "squashfs":
+            if spec.public_only and type_by_path[path] != "squashfs":
                 with suppress(OSError):  # not every file system can be a layer; the masks remain
                     source = host_secrets.mount_public(source, scratch_dir)
         elif spec.public_only and not os.stat(path).st_mode & stat.S_IROTH:
             continue
-        clones[path] = copy_mount(source, MS.RDONLY, deep=False)
+        clones[path] = copy_mount(source, MS.RDONLY, recursive=False)
     return clones
 
 
@@ -172,9 +174,9 @@ def _clone_shared_paths(spec: Spec) -> dict[str, int | Symlink]:
 
 
 def _clone_shared_directory(path: str, scratch_dir: str, spec: Spec) -> int:
-    lower = _mount_id_mapped_if_possible(path, scratch_dir, spec)
+    id_mapped_path = _mount_id_mapped_if_possible(path, scratch_dir, spec)
     try:
-        return copy_mount(_mount_private_copy(lower, scratch_dir, spec, flags=MS.NODEV))
+        return copy_mount(_mount_private_copy(id_mapped_path, scratch_dir, spec, flags=MS.NODEV))
     except OSError:  # rootless, a directory with mounts in it cannot be a layer
         return copy_mount(path, MS.RDONLY | MS.NODEV)
 

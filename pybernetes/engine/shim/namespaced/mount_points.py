@@ -16,7 +16,7 @@ from ...spec import StartError
 DIRECTORY_MODE = 0o755
 FILE_MODE = 0o644
 HOST_ORIGINALS = "/.machine"
-"""Holds the host's directories that `_make_writable` has covered."""
+"""Holds the host's directories that `_cover_with_tmpfs` has covered."""
 REPLACEABLE_IN_PROC = (
     "/proc/cpuinfo",
     "/proc/diskstats",
@@ -48,7 +48,7 @@ def attach(clone: int, target: str, *, keep: Sequence[str] = ()) -> str:
         create_directory(os.path.dirname(target), keep=keep)
         os.close(os.open(target, os.O_CREAT | os.O_WRONLY, FILE_MODE))
     with opened_mount_point(target) as mount_point:
-        _protect_proc(clone, mount_point, target)
+        _refuse_covering_proc_or_root(clone, mount_point, target)
         put_mount_at(clone, mount_point, target)
     return target
 
@@ -78,7 +78,7 @@ def create_directory(path: str, *, keep: Sequence[str] = ()) -> None:
         ancestor = path
         while not os.path.exists(ancestor):
             ancestor = os.path.dirname(ancestor)
-        _make_writable(ancestor)
+        _cover_with_tmpfs(ancestor)
         os.makedirs(path, DIRECTORY_MODE, exist_ok=True)
 
 
@@ -88,7 +88,7 @@ def replace_file(path: str, text: str) -> None:
     create_directory(directory)
     # On a rootless node, the host's /etc is read-only here if it has mounts inside it.
     if os.statvfs(directory).f_flag & os.ST_RDONLY:
-        _make_writable(directory)
+        _cover_with_tmpfs(directory)
     path = f"{directory}/{os.path.basename(path)}"
     if os.path.lexists(path):
         os.unlink(path)
@@ -103,7 +103,7 @@ def remount_read_only(path: str) -> None:
     change(path, MS.BIND | MS.REMOUNT | MS.RDONLY | kept_flags)
 
 
-def _protect_proc(clone: int, mount_point: int, target: str) -> None:
+def _refuse_covering_proc_or_root(clone: int, mount_point: int, target: str) -> None:
     """Raise StartError if a mount would cover a part of /proc, or the whole root.
 
     A container's processes request their AppArmor profile by writing to its /proc, so that
@@ -127,7 +127,7 @@ def _is_same_file(file: os.stat_result, path: str) -> bool:
     return os.path.exists(path) and os.path.samestat(file, os.stat(path))
 
 
-def _make_writable(directory: str) -> None:
+def _cover_with_tmpfs(directory: str) -> None:
     """Cover a directory of the host with a tmpfs that has a symlink to each of its entries."""
     original = f"{HOST_ORIGINALS}{directory}"
     os.makedirs(original, exist_ok=True)

@@ -65,7 +65,7 @@ def mount_id_mapped(path: str, directory: str, spec: Spec) -> str:
         return path
     target = f"{directory}/lower"
     os.makedirs(target)
-    put_mount(copy_mount(path, deep=False, userns=spec.userns), target)
+    put_mount(copy_mount(path, recursive=False, userns=spec.userns), target)
     return target
 
 

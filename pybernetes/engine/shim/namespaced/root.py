@@ -24,7 +24,7 @@ from .volumes import clone_volume
 def enter_new_root(spec: Spec) -> None:
     """Build the root, and pivot into it. Raises OSError, StartError."""
     # Volumes are cloned while the mounts still propagate, which some of them must keep doing.
-    volumes = {mount: clone_volume(mount, spec) for mount in bind_mounts(spec)}
+    volume_clones = {mount: clone_volume(mount, spec) for mount in bind_mounts(spec)}
     # Each pod lengthens the host's mount table, so only the part that is needed is listed. A
     # container with an image needs only the cgroup mounts.
     host_mounts = mounting.below(kernel_files.CGROUPS if spec.layers else "/")
@@ -39,7 +39,7 @@ def enter_new_root(spec: Spec) -> None:
     # Disable imports: after the pivot, an import would run the image's code, as root.
     sys.meta_path.clear()
     with mounting.pivoted(f"{spec.scratch}/root") as old_root:
-        root_parts = host_files.complete_root(spec, host_parts) if host_parts else []
+        writable_root_mounts = host_files.complete_root(spec, host_parts) if host_parts else []
         kernel_files.mount_proc()
         kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
         kernel_files.mount_cgroups(spec, host_mounts)
@@ -47,7 +47,7 @@ def enter_new_root(spec: Spec) -> None:
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         with _as_container_root(spec):
-            lay_out(spec, _MountedRoot(spec, volumes, root_parts))
+            lay_out(spec, _MountedRoot(spec, volume_clones, writable_root_mounts))
 
 
 @contextmanager
@@ -69,15 +69,14 @@ def _as_container_root(spec: Spec) -> Iterator[None]:
 class _MountedRoot:
     """The `RootBuilder` through which `lay_out` adds files and volumes, after pivot_root."""
 
-    def __init__(self, spec: Spec, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
-        """`volumes` has the clone of each volume.
-
-        `root_parts` are writable mounts that count as a part of the root, not as volumes.
-        """
+    def __init__(
+        self, spec: Spec, volume_clones: Mapping[Mount, int], writable_root_mounts: Sequence[str]
+    ) -> None:
+        """`writable_root_mounts` count as a part of the root, not as volumes."""
         self._spec = spec
-        self._volumes = volumes
-        self._root_parts = root_parts
-        self._mounted: list[str] = []
+        self._volume_clones = volume_clones
+        self._writable_root_mounts = writable_root_mounts
+        self._volume_targets: list[str] = []
         """The resolved targets of the volumes so far.
 
         `mount_points` covers a directory with a tmpfs if it cannot create an entry there. Passing
@@ -96,8 +95,10 @@ class _MountedRoot:
             self._attach(mount)
 
     def _attach(self, mount: Mount) -> None:
-        target = mount_points.attach(self._volumes[mount], mount.target, keep=self._mounted)
-        self._mounted.append(target)
+        target = mount_points.attach(
+            self._volume_clones[mount], mount.target, keep=self._volume_targets
+        )
+        self._volume_targets.append(target)
 
     def add_image_volume(self, path: str) -> None:
         """Make a directory a mount of its own, so that it stays writable under a read-only root."""
@@ -105,11 +106,11 @@ class _MountedRoot:
         mounting.mount(path, path, flags=MS.BIND | MS.REC)
 
     def create_directory(self, path: str) -> None:
-        mount_points.create_directory(path, keep=self._mounted)
+        mount_points.create_directory(path, keep=self._volume_targets)
 
     def make_read_only(self) -> None:
         mount_points.remount_read_only("/")
-        for path in self._root_parts:
-            is_covered = mounting.is_below(path, *self._mounted) or not os.path.ismount(path)
+        for path in self._writable_root_mounts:
+            is_covered = mounting.is_below(path, *self._volume_targets) or not os.path.ismount(path)
             if not is_covered:
                 mount_points.remount_read_only(path)

@@ -41,7 +41,7 @@ def _clone(path: str, mount: Mount, spec: Spec) -> int:
     return copy_mount(
         path,
         recursive_flags,
-        top=top_flags,
+        top_attributes=top_flags,
         propagation=PROPAGATION[mount.propagation],
         userns=spec.userns,
     )

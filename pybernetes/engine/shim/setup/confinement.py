@@ -64,8 +64,9 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
 
 def apply_last(spec: Spec) -> None:
     """Apply the restrictions that could hinder the set-up itself."""
+    is_plain = not spec.mode.has_mounts
     # A plain container can load a filter only with no_new_privs.
-    if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
+    if spec.no_new_privileges or (spec.seccomp and is_plain):
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
     if not _seccomp_needs_privileges(spec):
         _load_seccomp(spec)
@@ -73,7 +74,8 @@ def apply_last(spec: Spec) -> None:
 
 def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
     is_root = os.geteuid() == 0
-    if is_root and not spec.mode.has_mounts:
+    is_plain = not spec.mode.has_mounts
+    if is_root and is_plain:
         # An exec gives root its whole bounding set, which a plain container may have been unable to
         # lower. So keep that set: gaining capabilities in the exec would clear the signal that
         # kills this process when its parent dies.

@@ -40,10 +40,10 @@ def prepare_to_create(spec: Spec) -> None:
 def create(spec: Spec) -> None:
     """In the child: enter the shared namespaces, and create the container's own, with its root."""
     if spec.mode.has_namespaces:
-        for shared in (spec.netns, spec.ipcns):
-            if shared:
-                namespaces.enter(shared)
-        namespaces.unshare(_own_kinds(spec))
+        for namespace_path in (spec.netns, spec.ipcns):
+            if namespace_path:
+                namespaces.enter(namespace_path)
+        namespaces.unshare(_unshare_flags(spec))
         socket.sethostname(spec.hostname)
         enter_new_root(spec)
     elif host_secrets.is_masked_only(spec):
@@ -51,14 +51,14 @@ def create(spec: Spec) -> None:
         host_secrets.mask_in_new_namespace(spec.masked)
 
 
-def _own_kinds(spec: Spec) -> int:
+def _unshare_flags(spec: Spec) -> int:
     """Return the unshare(2) flags for the namespaces that the container does not share."""
-    kinds = namespaces.MOUNT | namespaces.UTS
+    flags = namespaces.MOUNT | namespaces.UTS
     if not (spec.ipcns or spec.host_ipc):
-        kinds |= namespaces.IPC
+        flags |= namespaces.IPC
     if not (spec.privileged and spec.mode.is_host_root):
-        kinds |= namespaces.CGROUP
-    return kinds
+        flags |= namespaces.CGROUP
+    return flags
 
 
 def prepare_to_join(spec: Spec, container_pid: int) -> None:
@@ -67,11 +67,11 @@ def prepare_to_join(spec: Spec, container_pid: int) -> None:
         return
     # Enter the user namespace that owns the container's mounts. The container's main process may
     # itself be in a nested user namespace, which does not own them.
-    with open(f"/proc/{container_pid}/ns/mnt") as mounts:
-        owner = fcntl.ioctl(mounts.fileno(), NS_GET_USERNS)
-    if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
-        namespaces.enter(owner)
-    os.close(owner)
+    with open(f"/proc/{container_pid}/ns/mnt") as mount_namespace:
+        owner_fd = fcntl.ioctl(mount_namespace.fileno(), NS_GET_USERNS)
+    if not os.path.samestat(os.fstat(owner_fd), os.stat("/proc/self/ns/user")):
+        namespaces.enter(owner_fd)
+    os.close(owner_fd)
     if not _shares_namespace(container_pid, "pid"):
         namespaces.enter(f"/proc/{container_pid}/ns/pid")
 

@@ -35,35 +35,35 @@ def needs_nested_namespace(spec: Spec) -> bool:
     return not _has_real_ids(spec) or _nearest_ids(spec) != _wanted_ids(spec)
 
 
-def switch(spec: Spec, user_namespace: int | None) -> None:
+def switch(spec: Spec, userns_fd: int | None) -> None:
     """Take the spec's IDs, and drop all other groups.
 
-    `user_namespace` is an open file descriptor of `spec.userns`, or None.
+    `userns_fd` is an open file descriptor of `spec.userns`, or None.
     """
     if spec.mode.is_rootless:
         _switch_rootless(spec)
     elif spec.mode.is_host_root:
-        _switch_as_root(spec, user_namespace)
+        _switch_as_root(spec, userns_fd)
     else:
         _switch_without_namespaces(spec)
 
 
-def _switch_as_root(spec: Spec, user_namespace: int | None) -> None:
+def _switch_as_root(spec: Spec, userns_fd: int | None) -> None:
     wanted = _wanted_ids(spec)
     # `first_user` is the host's UID of the container's root, so the sum is this user's host UID.
     _give_streams_to(spec.first_user + wanted.uid)
-    if user_namespace is None:
+    if userns_fd is None:
         _set_ids(spec.uid, spec.gid, spec.groups)
     else:
-        namespaces.enter(user_namespace)
+        namespaces.enter(userns_fd)
         _set_ids(wanted.uid, wanted.gid, spec.groups)
 
 
 def _switch_rootless(spec: Spec) -> None:
     wanted = _wanted_ids(spec)
     nearest = _nearest_ids(spec)
-    # This is skipped for a non-root user without real IDs, which keeps the shim's IDs.
-    if _has_real_ids(spec) or nearest == wanted:
+    keeps_shim_ids = not _has_real_ids(spec) and nearest != wanted
+    if not keeps_shim_ids:
         last_gid = users.last_ids().gid
         _give_streams_to(nearest.uid)
         _set_ids(nearest.uid, nearest.gid, [min(group, last_gid) for group in spec.groups])

@@ -66,15 +66,15 @@ class ProgramPrivileges(NamedTuple):
     capabilities: FileCapabilities | None = None
 
     @classmethod
-    def of_file(cls, file: Ownership, capability_attribute: bytes) -> Self:
+    def of_file(cls, ownership: Ownership, capability_attribute: bytes) -> Self:
         capabilities = None
         if capability_attribute:
             capabilities = FileCapabilities.parse(capability_attribute)
         # The kernel ignores the setgid bit unless the group may execute the file.
-        is_setgid = file.mode & stat.S_ISGID and file.mode & stat.S_IXGRP
+        is_setgid = ownership.mode & stat.S_ISGID and ownership.mode & stat.S_IXGRP
         return cls(
-            setuid=file.uid if file.mode & stat.S_ISUID else None,
-            setgid=file.gid if is_setgid else None,
+            setuid=ownership.uid if ownership.mode & stat.S_ISUID else None,
+            setgid=ownership.gid if is_setgid else None,
             capabilities=capabilities,
         )
 
@@ -99,6 +99,7 @@ class Credentials(NamedTuple):
     uids: ThreadIds = ThreadIds()
     gids: ThreadIds = ThreadIds()
     groups: tuple[int, ...] = ()
+    # The five sets of capabilities
     effective: int = ALL_CAPABILITIES
     permitted: int = ALL_CAPABILITIES
     inheritable: int = 0
@@ -117,23 +118,23 @@ class Credentials(NamedTuple):
         """Return whether the thread has a group's access to files."""
         return gid == self.gids.file_system or gid in self.groups
 
-    def acts_as_owner(self, file: Ownership) -> bool:
+    def acts_as_owner(self, ownership: Ownership) -> bool:
         """Return whether the thread has the rights of a file's owner."""
-        return file.uid == self.uids.file_system or self.has(FOWNER)
+        return ownership.uid == self.uids.file_system or self.has(FOWNER)
 
-    def may_access(self, file: Ownership, access: int) -> bool:
+    def may_access(self, ownership: Ownership, access: int) -> bool:
         """Return whether the thread may use a file; `access` combines R_OK, W_OK and X_OK."""
-        if file.uid == self.uids.file_system:
-            granted = file.mode >> OWNER_SHIFT
-        elif self.is_in_group(file.gid):
-            granted = file.mode >> GROUP_SHIFT
+        if ownership.uid == self.uids.file_system:
+            granted = ownership.mode >> OWNER_SHIFT
+        elif self.is_in_group(ownership.gid):
+            granted = ownership.mode >> GROUP_SHIFT
         else:
-            granted = file.mode
+            granted = ownership.mode
         if granted & access == access:
             return True
-        if access & os.X_OK and not stat.S_ISDIR(file.mode):
+        if access & os.X_OK and not stat.S_ISDIR(ownership.mode):
             # Not even root executes a file that nobody may execute.
-            return self.has(DAC_OVERRIDE) and bool(file.mode & EXECUTE_BITS)
+            return self.has(DAC_OVERRIDE) and bool(ownership.mode & EXECUTE_BITS)
         if access & os.W_OK:
             return self.has(DAC_OVERRIDE)
         return self.has(DAC_READ_SEARCH) or self.has(DAC_OVERRIDE)
@@ -160,8 +161,8 @@ class Credentials(NamedTuple):
         effective = self.effective
         permitted = self.permitted
         ambient = self.ambient
-        # The thread gives up root: none of its real, effective and saved UIDs is 0 any more.
-        if 0 in old.held and 0 not in new.held:
+        gives_up_root = 0 in old.held and 0 not in new.held
+        if gives_up_root:
             ambient = 0
             if not self.secure_bits & SECBIT_KEEP_CAPS:
                 effective = 0
@@ -199,11 +200,13 @@ class Credentials(NamedTuple):
         changes_ids = uid != self.uids.effective or gid != self.gids.effective
 
         permitted = 0
-        is_effective = False
-        if file := program.capabilities:
-            permitted = (file.permitted & self.bounding) | (file.inheritable & self.inheritable)
-            is_effective = file.is_effective
-            if is_effective and file.permitted & ~permitted:
+        makes_permitted_effective = False
+        if file_capabilities := program.capabilities:
+            permitted = file_capabilities.permitted & self.bounding
+            permitted |= file_capabilities.inheritable & self.inheritable
+            makes_permitted_effective = file_capabilities.is_effective
+            withheld = file_capabilities.permitted & ~permitted
+            if makes_permitted_effective and withheld:
                 # A program with the effective flag assumes that it has all its capabilities, so
                 # the kernel refuses to start it with fewer.
                 return None
@@ -212,7 +215,7 @@ class Credentials(NamedTuple):
         is_root = self.uids.real == 0 or (uid == 0 and not program.capabilities)
         if is_root and not self.secure_bits & SECBIT_NOROOT:
             permitted = self.bounding | self.inheritable
-            is_effective = is_effective or uid == 0
+            makes_permitted_effective = makes_permitted_effective or uid == 0
 
         would_gain_capabilities = permitted & ~self.permitted
         if self.no_new_privileges and would_gain_capabilities:
@@ -225,7 +228,7 @@ class Credentials(NamedTuple):
         return self._replace(
             uids=ThreadIds(real=self.uids.real, effective=uid, saved=uid, file_system=uid),
             gids=ThreadIds(real=self.gids.real, effective=gid, saved=gid, file_system=gid),
-            effective=permitted if is_effective else ambient,
+            effective=permitted if makes_permitted_effective else ambient,
             permitted=permitted,
             ambient=ambient,
             secure_bits=self.secure_bits & ~SECBIT_KEEP_CAPS,

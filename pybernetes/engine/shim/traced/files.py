@@ -1,4 +1,4 @@
-"""Emulates the owner and the permission checks of a file that a traced system call names.
+"""Emulates the owner and the permission checks of a file in a traced container.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. All processes really
 run as the "node's user", the one who runs the node. So the owner and mode that the container sees
@@ -58,7 +58,9 @@ class ResolvedFile(NamedTuple):
 
     def is_foreign(self) -> bool:
         """Return whether the file is another real user's, for which the tracer emulates nothing."""
-        return NODE_UID not in (0, self.status.st_uid)  # to root, no file is foreign
+        owner_uid = self.status.st_uid
+        is_node_root = NODE_UID == 0
+        return owner_uid != NODE_UID and not is_node_root
 
     def read_record(self) -> Ownership | None:
         """Return the recorded owner and mode, if the file has a record."""
@@ -96,7 +98,7 @@ class ResolvedFile(NamedTuple):
         try:
             return os.getxattr(self.host_path, name)
         except OSError as error:
-            if error.errno not in ownership_records.ATTRIBUTE_UNAVAILABLE:
+            if error.errno not in ownership_records.NO_ATTRIBUTE_ERRNOS:
                 raise
             return b""
 
@@ -110,4 +112,5 @@ def record_creator(host_path: bytes, creator: Credentials, directory: ResolvedFi
     # Another process may have removed the file, or its file system gives every file to one owner.
     with suppress(FileNotFoundError, PermissionError):
         mode = os.stat(host_path).st_mode
-        ownership_records.write(host_path, Ownership(creator.uids.file_system, gid, mode), mode)
+        ownership = Ownership(uid=creator.uids.file_system, gid=gid, mode=mode)
+        ownership_records.write(host_path, ownership, current_host_mode=mode)

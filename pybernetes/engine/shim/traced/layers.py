@@ -27,7 +27,7 @@ from pybernetes.linux.ownership_records import EXECUTE_BITS, Ownership
 from ...layer_stack import visible_entries
 from .shared_files import write_shared_inodes
 
-CANNOT_LINK = (errno.EXDEV, errno.EMLINK, errno.EPERM)
+LINK_REFUSED_ERRNOS = (errno.EXDEV, errno.EMLINK, errno.EPERM)
 CODE_PATH = re.compile(
     r"""
       ^(/usr(/local)?|/opt/[^/]+)?/(s?bin|include|lib\w*|share)/
@@ -79,8 +79,8 @@ class _Assembler:
         self._root = f"{scratch}/root"
         self._budget_bytes = COPY_BUDGET_BYTES
         self._seen_inodes: set[int] = set()
-        self._copies: dict[int, str] = {}
-        """The path of each copy, by the inode of its original."""
+        self._copy_path_by_inode: dict[int, str] = {}
+        """The inodes are those of the originals."""
 
     def create_directory(self, directory: _MergedDirectory) -> list[_MergedDirectory]:
         """Create a directory with its files, and return the subdirectories still to create."""
@@ -88,22 +88,22 @@ class _Assembler:
         subdirectories = []
         for name, entries in visible_entries(directory.sources).items():
             image_path = f"{directory.image_path}/{name}"
-            path = self._root + image_path
+            host_path = self._root + image_path
             topmost = entries[0]
             if topmost.is_dir(follow_symlinks=False):
                 sources = [entry.path for entry in entries]
                 subdirectories.append(_MergedDirectory(image_path, sources))
             elif topmost.is_symlink():
-                os.symlink(os.readlink(topmost), path)
+                os.symlink(os.readlink(topmost), host_path)
             elif topmost.is_file():
                 self._create_regular_file(topmost, image_path)
             elif stat.S_ISFIFO(topmost.stat().st_mode):
-                os.mkfifo(path)
-                os.chmod(path, stat.S_IMODE(topmost.stat().st_mode))  # regardless of the umask
+                os.mkfifo(host_path)
+                os.chmod(host_path, stat.S_IMODE(topmost.stat().st_mode))  # regardless of the umask
         return subdirectories
 
     def _create_regular_file(self, source: os.DirEntry[str], image_path: str) -> None:
-        path = self._root + image_path
+        host_path = self._root + image_path
         status = source.stat()
         if not status.st_mode & stat.S_IRUSR:  # such as /etc/shadow, which root must read
             os.chmod(source, stat.S_IMODE(status.st_mode) | stat.S_IRUSR)
@@ -113,13 +113,13 @@ class _Assembler:
         self._seen_inodes.add(status.st_ino)
         if is_first_name and is_affordable and _may_change_in_place(image_path, status):
             self._budget_bytes -= cost_bytes
-            self._copy_once(source, path)
-        elif _try_link(source.path, path):
+            self._copy_once(source, host_path)
+        elif _try_link(source.path, host_path):
             self.shared_inodes.append(status.st_ino)
-            if status.st_ino in self._copies:
+            if status.st_ino in self._copy_path_by_inode:
                 self._undo_copy(source)
         else:
-            self._copy_once(source, path)
+            self._copy_once(source, host_path)
 
     def _undo_copy(self, source: os.DirEntry[str]) -> None:
         """Replace the copy made for a file's first name with a link, since it has a second name.
@@ -127,7 +127,7 @@ class _Assembler:
         The link count could not reveal that earlier, because it includes other containers' links.
         """
         inode = source.stat().st_ino
-        first_path = self._copies.pop(inode)
+        first_path = self._copy_path_by_inode.pop(inode)
         os.unlink(first_path)
         link_or_copy(source.path, first_path)
         self.shared_inodes.append(inode)
@@ -135,24 +135,24 @@ class _Assembler:
     def _copy_once(self, source: os.DirEntry[str], path: str) -> None:
         """Copy a file. Further names of the same file become hard links to that copy."""
         inode = source.stat().st_ino
-        if inode in self._copies:
-            link_or_copy(self._copies[inode], path)
+        if inode in self._copy_path_by_inode:
+            link_or_copy(self._copy_path_by_inode[inode], path)
         else:
             sparse_files.copy_file(source.path, path)
-            self._copies[inode] = path
+            self._copy_path_by_inode[inode] = path
 
     def copy_directory_metadata(self, directory: _MergedDirectory) -> None:
         """Give a directory the owner, mode and times that it has in its topmost layer."""
-        path = self._root + directory.image_path
+        host_path = self._root + directory.image_path
         source = directory.sources[0]
         status = os.stat(source)
         if not directory.image_path:
-            ownership_records.write(path, ROOT_DIRECTORY_OWNERSHIP)
+            ownership_records.write(host_path, ROOT_DIRECTORY_OWNERSHIP)
         elif ownership := ownership_records.read(source, status.st_mode):
-            ownership_records.write(path, ownership)
+            ownership_records.write(host_path, ownership)
         else:  # the container's root must be able to write there
-            os.chmod(path, stat.S_IMODE(status.st_mode) | stat.S_IRWXU)
-        os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
+            os.chmod(host_path, stat.S_IMODE(status.st_mode) | stat.S_IRWXU)
+        os.utime(host_path, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def _may_change_in_place(image_path: str, status: os.stat_result) -> bool:
@@ -166,7 +166,7 @@ def _try_link(source: str, path: str) -> bool:
     try:
         os.link(source, path)
     except OSError as error:
-        if error.errno not in CANNOT_LINK:
+        if error.errno not in LINK_REFUSED_ERRNOS:
             raise
         return False
     return True

@@ -20,7 +20,7 @@ from pybernetes.linux.ownership_records import Ownership
 from ...spec import Mount, Spec
 from ..setup.layout import depth_of, lay_out
 from .layers import link_or_copy
-from .root import SHARED_WITH_HOST, Root
+from .root import ROOT_PATH, SHARED_WITH_HOST, Root
 
 ATOMIC_VERSION_PREFIX = "/.."
 """Marks a path into one version of a ConfigMap or Secret volume.
@@ -61,12 +61,12 @@ class _TracedRoot:
         if not os.path.exists(source):
             with open(source, "w") as file:
                 file.write(text)
-            _give_to_root(os.fsencode(source), mode=stat.S_IFREG | 0o644)
+            _record_root_as_owner(os.fsencode(source), mode=stat.S_IFREG | 0o644)
         _mount(self._root, path, source, read_only=self._spec.read_only_root)
 
     def mount(self, mount: Mount) -> None:
         is_in_atomic_volume = ATOMIC_VERSION_PREFIX in mount.source and mount in self._spec.mounts
-        source = self._pin(mount) if is_in_atomic_volume else mount.source
+        source = self._pin_sub_path(mount) if is_in_atomic_volume else mount.source
         _mount(self._root, mount.target, source, read_only=mount.read_only)
 
     def add_image_volume(self, path: str) -> None:
@@ -78,9 +78,9 @@ class _TracedRoot:
         _create_path(self._root, path, is_directory=True)
 
     def make_read_only(self) -> None:
-        self._root.set_read_only(b"", read_only=True)  # the empty path is the root directory
+        self._root.set_read_only(ROOT_PATH, read_only=True)
 
-    def _pin(self, mount: Mount) -> str:
+    def _pin_sub_path(self, mount: Mount) -> str:
         """Return a path of a subPath's file that outlasts the next update of its ConfigMap.
 
         A real mount would keep that file alive, and here a hard link does.
@@ -101,7 +101,7 @@ def _mount_shared_memory(root: Root, spec: Spec) -> None:
     directory = spec.shm or f"{os.path.dirname(spec.ports)}/shm"
     if not os.path.exists(directory):
         os.makedirs(directory, exist_ok=True)
-        _give_to_root(os.fsencode(directory), mode=stat.S_IFDIR | 0o1777)
+        _record_root_as_owner(os.fsencode(directory), mode=stat.S_IFDIR | 0o1777)
     _mount(root, "/dev/shm", directory)
 
 
@@ -111,19 +111,18 @@ def _mount(root: Root, target: str, source: str, *, read_only: bool = False) -> 
     root.add_mount(mount_point, real_source, read_only=read_only)
 
 
-def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
+def _create_path(root: Root, container_path: str, *, is_directory: bool) -> bytes:
     """Create a path of the container with its parents, and return it resolved."""
-    file = root.resolve_for_set_up(name)
+    file = root.resolve_for_set_up(container_path)
     if file.exists:
         return file.path
     parent = _create_path(root, os.fsdecode(os.path.dirname(file.path)), is_directory=True)
-    # `is_new` is true at the container's start, and false for an exec. An exec must not fail here:
-    # the mount point may have been deleted since, which a real mount would have prevented.
-    if root.is_new and root.is_read_only(parent):
-        raise OSError(errno.EROFS, os.strerror(errno.EROFS), name)
-    # A path that translates to itself is among the host's own files, where nothing may be created.
-    # It is redirected to a stand-in under `scratch`.
-    if root.on_host(file.path) == file.path:
+    # Only the container's start may fail here, not an exec. The mount point may have been deleted
+    # since the start, which a real mount would have prevented.
+    if root.is_container_start and root.is_read_only(parent):
+        raise OSError(errno.EROFS, os.strerror(errno.EROFS), container_path)
+    is_among_host_files = root.on_host(file.path) == file.path
+    if is_among_host_files:  # nothing may be created there, so redirect the path to a stand-in
         stand_in_parent = root.scratch + b"/mount-points" + parent
         os.makedirs(stand_in_parent, exist_ok=True)
         root.add_mount(file.path, os.path.join(stand_in_parent, os.path.basename(file.path)))
@@ -131,23 +130,23 @@ def _create_path(root: Root, name: str, *, is_directory: bool) -> bytes:
     if not os.path.lexists(host_path):
         if is_directory:
             os.makedirs(host_path, exist_ok=True)
-            _give_to_root(host_path, mode=stat.S_IFDIR | 0o755)
+            _record_root_as_owner(host_path, mode=stat.S_IFDIR | 0o755)
         else:
             os.close(os.open(host_path, os.O_CREAT, 0o644))
-            _give_to_root(host_path, mode=stat.S_IFREG | 0o644)
+            _record_root_as_owner(host_path, mode=stat.S_IFREG | 0o644)
     return file.path
 
 
-def _give_to_root(host_path: bytes, *, mode: int) -> None:
+def _record_root_as_owner(host_path: bytes, *, mode: int) -> None:
     """Record that the container's root user owns a new file.
 
     As in Linux, the file inherits the group of a setgid directory.
     """
     parent_path = os.path.dirname(host_path)
-    parent = ownership_records.read(parent_path, os.stat(parent_path).st_mode)
+    parent_record = ownership_records.read(parent_path, os.stat(parent_path).st_mode)
     gid = 0
-    if parent and parent.mode & stat.S_ISGID:
-        gid = parent.gid
+    if parent_record and parent_record.mode & stat.S_ISGID:
+        gid = parent_record.gid
         if stat.S_ISDIR(mode):
             mode |= stat.S_ISGID
     ownership_records.write(host_path, Ownership(uid=0, gid=gid, mode=mode))

@@ -36,8 +36,8 @@ class _MountLine(NamedTuple):
 
     @classmethod
     def parse(cls, line: bytes) -> Self:
-        mount, _, file_system = line.partition(b" - ")
-        return cls._make([*mount.split(maxsplit=5), file_system])
+        mount_fields, _, file_system = line.partition(b" - ")
+        return cls._make([*mount_fields.split(maxsplit=5), file_system])
 
     def format_for_mountinfo(self) -> bytes:
         return b"%s %s %s %s %s %s - %s\n" % self
@@ -55,15 +55,16 @@ def emulated_content(root: Root, reader: Thread, path: bytes) -> bytes:
     match = EMULATED_FILE.fullmatch(path)
     if match is None:
         return b""
-    subject = reader.all_threads.get(int(match["tid"]))
-    if subject is None:  # a process of the host, or of another tracer
+    described_thread = reader.all_threads.get(int(match["tid"]))
+    if described_thread is None:  # a process of the host, or of another tracer
         return b""
     if match["name"] == b"status":
-        return _with_credentials(_read_real_file(subject, "status"), subject.credentials)
+        real_status = _read_real_file(described_thread, "status")
+        return _with_credentials(real_status, described_thread.credentials)
     if match["name"] == b"loginuid":
         # PAM fails if root cannot write this file. Serve an unchanged copy, which is writable.
-        return _read_real_file(subject, "loginuid")
-    mounts = _container_mounts(root, _read_real_file(subject, "mountinfo"))
+        return _read_real_file(described_thread, "loginuid")
+    mounts = _container_mounts(root, _read_real_file(described_thread, "mountinfo"))
     if match["name"] == b"mounts":
         return b"".join(mount.format_for_mounts() for mount in mounts)
     return b"".join(mount.format_for_mountinfo() for mount in mounts)
@@ -103,7 +104,7 @@ def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
     host_mounts = [_MountLine.parse(line) for line in real_mountinfo.splitlines()]
     host_mounts_by_path = {mount.mount_point.rstrip(b"/"): mount for mount in host_mounts}
     # Keep the host's mounts that have the same path in the container, such as /proc.
-    mounts = [
+    container_mounts = [
         mount
         for mount in host_mounts
         if root.on_host(mount.mount_point.rstrip(b"/")) == mount.mount_point
@@ -128,10 +129,10 @@ def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
             options=b"ro" if root.is_read_only(target) else b"rw",
         )
         if target:
-            mounts.append(bind_mount)
+            container_mounts.append(bind_mount)
         else:  # the root directory comes first
-            mounts.insert(0, bind_mount)
-    return mounts
+            container_mounts.insert(0, bind_mount)
+    return container_mounts
 
 
 def _escape(path: bytes) -> bytes:

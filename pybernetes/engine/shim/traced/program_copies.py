@@ -42,10 +42,10 @@ class ElfInterpreter(NamedTuple):
     """Where the program's file has the program header that points to the path."""
 
 
-def read_elf_interpreter(program: int, head: bytes, file_size: int) -> ElfInterpreter | None:
+def read_elf_interpreter(program_fd: int, head: bytes, file_size: int) -> ElfInterpreter | None:
     """Return the interpreter that a program names; None if it is static or not 64-bit ELF.
 
-    `program` is a file descriptor, and `head` holds the file's first bytes. Raises OSError.
+    `head` holds the file's first bytes. Raises OSError.
     """
     if not head.startswith(ELF_64_MAGIC) or len(head) < ELF_HEADER.size:
         return None
@@ -53,10 +53,10 @@ def read_elf_interpreter(program: int, head: bytes, file_size: int) -> ElfInterp
     table_size = header_count * PROGRAM_HEADER.size
     if table_offset + table_size > file_size:
         raise failure(errno.ENOEXEC)
-    table = os.pread(program, table_size, table_offset)
+    table = os.pread(program_fd, table_size, table_offset)
     for index, (segment_type, offset, size) in enumerate(PROGRAM_HEADER.iter_unpack(table)):
         if segment_type == PT_INTERP:
-            content = os.pread(program, min(size, INTERPRETER_BYTES_MAX), min(offset, file_size))
+            content = os.pread(program_fd, min(size, INTERPRETER_BYTES_MAX), min(offset, file_size))
             return ElfInterpreter(
                 path=content.partition(b"\0")[0],
                 header_offset=table_offset + index * PROGRAM_HEADER.size,
@@ -76,12 +76,12 @@ class ProgramCopies:
         return b"/" + depth_and_path.split(b"/", 1)[-1]
 
     def ensure_copy(
-        self, program: int, *, path: bytes, interpreter: ElfInterpreter, version: int
+        self, program_fd: int, *, path: bytes, interpreter: ElfInterpreter, version: int
     ) -> bytes:
         """Copy a program unless a current copy exists; return the copy's path on the host.
 
-        `program` is a file descriptor, and `path` is the program's path in the container. The copy
-        names `interpreter.path` as its interpreter.
+        `path` is the program's path in the container. The copy names `interpreter.path` as its
+        interpreter.
 
         `version` must change whenever the program does. The copy stores it as its mtime.
         """
@@ -91,12 +91,12 @@ class ProgramCopies:
         os.makedirs(os.path.dirname(copy_path), exist_ok=True)
         # Other tracers must never see half a copy, so it is written under a temporary name.
         partial_path = b"%s.%d" % (copy_path, os.getpid())
-        copy = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o755)
+        copy_fd = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o755)
         try:
-            _write_patched_program(program, copy, interpreter)
-            os.utime(copy, ns=(version, version))
+            _write_patched_program(program_fd, copy_fd, interpreter)
+            os.utime(copy_fd, ns=(version, version))
         finally:
-            os.close(copy)
+            os.close(copy_fd)
         os.rename(partial_path, copy_path)
         return copy_path
 
@@ -112,13 +112,14 @@ class ProgramCopies:
         return link
 
 
-def _write_patched_program(program: int, copy: int, interpreter: ElfInterpreter) -> None:
+def _write_patched_program(program_fd: int, copy_fd: int, interpreter: ElfInterpreter) -> None:
     """Copy a program, append the interpreter's path, and point the program header there."""
-    program_size = os.fstat(program).st_size
-    end = 0
-    while sent_bytes := os.sendfile(copy, program, end, program_size):
-        end += sent_bytes
+    program_size = os.fstat(program_fd).st_size
+    copied_bytes = 0
+    while sent_bytes := os.sendfile(copy_fd, program_fd, copied_bytes, program_size):
+        copied_bytes += sent_bytes
     segment = interpreter.path + b"\0"
-    os.write(copy, segment)
-    os.pwrite(copy, HEADER_FIELD.pack(end), interpreter.header_offset + P_OFFSET_POSITION)
-    os.pwrite(copy, HEADER_FIELD.pack(len(segment)), interpreter.header_offset + P_FILESZ_POSITION)
+    os.write(copy_fd, segment)
+    header_offset = interpreter.header_offset
+    os.pwrite(copy_fd, HEADER_FIELD.pack(copied_bytes), header_offset + P_OFFSET_POSITION)
+    os.pwrite(copy_fd, HEADER_FIELD.pack(len(segment)), header_offset + P_FILESZ_POSITION)

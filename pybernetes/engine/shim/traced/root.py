@@ -9,7 +9,7 @@ is ambiguous if two mounts show the same file, so `thread.paths.opened_through` 
 through which a descriptor was opened.
 
 A *resolved* path is absolute and has no `..`, no symlink among its directories and no trailing
-slash. So the root directory is the empty string.
+slash. So the root directory is the empty string, ROOT_PATH.
 
 A *magic link* is a link in /proc such as `cwd` or `fd/3`. Reading it gives a path of the host, and
 the kernel follows it to the file even if that path is gone.
@@ -50,6 +50,7 @@ SHARED_WITH_HOST = (
     b"/dev/zero",
 )
 """The host's files that an image's container sees."""
+ROOT_PATH = b""
 SYMLINKS_MAX = 40
 NAME_BYTES_MAX = 256
 DIRECTORY_PATH_BYTES_MAX = PATH_BYTES_MAX - 2 * NAME_BYTES_MAX
@@ -65,8 +66,8 @@ class Root:
     def __init__(self, *, scratch: str, has_image: bool, hostname: str, container_pid: int) -> None:
         self.scratch = os.fsencode(os.path.realpath(scratch))
         self.hostname = hostname.encode()
-        self.is_new = container_pid == os.getpid()
-        """Whether this process starts the container, instead of a command in it."""
+        self.is_container_start = container_pid == os.getpid()
+        """False if this process starts a command in a running container."""
         self.container_pid = container_pid
         """The process that stands in for PID 1."""
         self.shared_files = SharedFiles(self.scratch)
@@ -76,23 +77,24 @@ class Root:
         """The source on the host of each mount point."""
         self.overlapping_mounts: set[bytes] = set()
         """The mount points with files that another mount shows too."""
-        self._targets_by_source = {b"": b""}
+        self._mount_points_by_source = {ROOT_PATH: ROOT_PATH}
         """The reverse of `mounts`. It is used when the mount that a file came from is unknown."""
         self._read_only_by_path: dict[bytes, bool] = {}
-        self.add_mount(b"", self.scratch + b"/root" if has_image else b"")
+        root_source = self.scratch + b"/root" if has_image else ROOT_PATH
+        self.add_mount(ROOT_PATH, root_source)
 
-    def add_mount(self, target: bytes, source: bytes, *, read_only: bool = False) -> None:
+    def add_mount(self, mount_point: bytes, source: bytes, *, read_only: bool = False) -> None:
         """Show a real path of the host at a resolved path of the container."""
-        for other_target, other_source in self.mounts.items():
+        for other_mount_point, other_source in self.mounts.items():
             overlaps = _is_within(source, other_source) or _is_within(other_source, source)
-            if overlaps and other_target != b"":
-                self.overlapping_mounts |= {other_target, target}
-        self.mounts[target] = source
-        self.set_read_only(target, read_only=read_only)
+            if overlaps and other_mount_point != ROOT_PATH:
+                self.overlapping_mounts |= {other_mount_point, mount_point}
+        self.mounts[mount_point] = source
+        self.set_read_only(mount_point, read_only=read_only)
         # If two mounts show the same files, a read-only one must not win the reverse lookup.
-        is_mounted_already = _longest_prefix(self._targets_by_source, source) != b""
+        is_mounted_already = _longest_prefix(self._mount_points_by_source, source) != ROOT_PATH
         if not (read_only and is_mounted_already):
-            self._targets_by_source[source] = target
+            self._mount_points_by_source[source] = mount_point
 
     def set_read_only(self, path: bytes, *, read_only: bool) -> None:
         """Forbid or allow changes below a resolved path. Mounts there keep their own setting."""
@@ -117,19 +119,19 @@ class Root:
 
     def on_host(self, path: bytes) -> bytes:
         """Return the host's name for a resolved path."""
-        target = _longest_prefix(self.mounts, path)
-        return (self.mounts[target] + path[len(target) :]) or b"/"
+        mount_point = _longest_prefix(self.mounts, path)
+        return (self.mounts[mount_point] + path[len(mount_point) :]) or b"/"
 
     def in_container(self, host_path: bytes, preferred_mounts: Iterable[bytes] = ()) -> bytes:
         """Return the container's name for a path of the host, which several mounts may show."""
         if _is_within(host_path, self.program_copies.directory):
             return self.program_copies.original_path(host_path)
-        for target in preferred_mounts:
-            source = self.mounts[target]
+        for mount_point in preferred_mounts:
+            source = self.mounts[mount_point]
             if _is_within(host_path, source):
-                return target + host_path[len(source) :]
-        source = _longest_prefix(self._targets_by_source, host_path)
-        return (self._targets_by_source[source] + host_path[len(source) :]).rstrip(b"/")
+                return mount_point + host_path[len(source) :]
+        source = _longest_prefix(self._mount_points_by_source, host_path)
+        return (self._mount_points_by_source[source] + host_path[len(source) :]).rstrip(b"/")
 
     def path_of_descriptor(self, thread: Thread, descriptor: int) -> bytes:
         """Return the resolved path of a descriptor or of AT_FDCWD. Raises OSError.
@@ -150,19 +152,19 @@ class Root:
         if descriptor in opened_through:
             return self.in_container(host_path, [opened_through[descriptor]])
         # The descriptor may come from `dup`, which is not traced. It most likely copies a recently
-        # opened one, so try the latest mounts first. The root mount (b"") is left out, because
+        # opened one, so try the latest mounts first. The root mount is left out, because
         # without an image it has all of the host's files.
-        latest_mounts = filter(None, reversed(opened_through.values()))
+        latest_mounts = (path for path in reversed(opened_through.values()) if path != ROOT_PATH)
         return self.in_container(host_path, latest_mounts)
 
     def read_link(self, path: bytes, thread: Thread) -> bytes:
         """Return a symlink's target; for a magic link, as a container's path. Raises OSError."""
-        target = os.readlink(self.on_host(path))
-        if not (target.startswith(b"/") and MAGIC_LINK.fullmatch(path)):
-            return target
+        link_target = os.readlink(self.on_host(path))
+        if not (link_target.startswith(b"/") and MAGIC_LINK.fullmatch(path)):
+            return link_target
         mount_point = _mount_behind_link(path, thread)
         preferred_mounts = [mount_point] if mount_point else []
-        return self.in_container(target, preferred_mounts) or b"/"
+        return self.in_container(link_target, preferred_mounts) or b"/"
 
     def resolve_for_set_up(self, path: str) -> ResolvedFile:
         """Resolve an absolute path as the container's root. Its parents need not exist."""
@@ -196,16 +198,16 @@ class Root:
                 continue
             if must_check_search and path:
                 status = status or os.stat(host_path)
-                if status.st_mode & SEARCHABLE_BY_ALL != SEARCHABLE_BY_ALL:
-                    directory = ResolvedFile(path, host_path, status)
-                    directory.require_access(thread.credentials, os.X_OK)
-            if name in (b".", b"..") and (next_path := _step_dots(path, name, thread)) is not None:
+                _require_searchable(path, host_path, status, thread)
+            next_path = _follow_dots(path, name, thread) if name in (b".", b"..") else None
+            if next_path is not None:
                 if next_path != path:
                     path = next_path
                     host_path = self.on_host(path)
                     status = None
                 continue
-            if path == b"/proc" and (names_left or follow):
+            follows_this_name = follow or bool(names_left)
+            if path == b"/proc" and follows_this_name:
                 name = self._real_name_in_proc(name, names_left, thread)
             path += b"/" + name
             host_path = self.mounts.get(path, host_path.rstrip(b"/") + b"/" + name) or b"/"
@@ -220,16 +222,16 @@ class Root:
                 continue
             if S_ISDIR(status.st_mode):
                 continue
-            if S_ISLNK(status.st_mode) and (names_left or follow):
+            if S_ISLNK(status.st_mode) and follows_this_name:
                 magic_link = MAGIC_LINK.fullmatch(path)
                 if magic_link and magic_link["descriptor"] and not names_left:
                     return ResolvedFile(path, host_path, os.stat(host_path), is_descriptor=True)
                 symlink_count += 1
                 if symlink_count > SYMLINKS_MAX:
                     raise failure(errno.ELOOP)
-                target = self.read_link(path, thread) if magic_link else os.readlink(host_path)
-                names_left += target.split(b"/")[::-1]
-                path = _start_of_target(path, target, thread, is_magic=bool(magic_link))
+                link_target = self.read_link(path, thread) if magic_link else os.readlink(host_path)
+                names_left += link_target.split(b"/")[::-1]
+                path = _start_of_link_target(path, link_target, thread, is_magic=bool(magic_link))
                 host_path = self.on_host(path)
                 status = None
             elif names_left:
@@ -252,7 +254,14 @@ class Root:
         return name
 
 
-def _step_dots(directory: bytes, name: bytes, thread: Thread) -> bytes | None:
+def _require_searchable(
+    path: bytes, host_path: bytes, status: os.stat_result, thread: Thread
+) -> None:
+    if status.st_mode & SEARCHABLE_BY_ALL != SEARCHABLE_BY_ALL:
+        ResolvedFile(path, host_path, status).require_access(thread.credentials, os.X_OK)
+
+
+def _follow_dots(directory: bytes, name: bytes, thread: Thread) -> bytes | None:
     """Return where `.` or `..` leads; None above a magic link, where only the kernel knows."""
     if name == b"." or directory == thread.paths.chroot:
         return directory
@@ -261,11 +270,13 @@ def _step_dots(directory: bytes, name: bytes, thread: Thread) -> bytes | None:
     return directory.rpartition(b"/")[0]
 
 
-def _start_of_target(link: bytes, target: bytes, thread: Thread, *, is_magic: bool) -> bytes:
+def _start_of_link_target(
+    link: bytes, link_target: bytes, thread: Thread, *, is_magic: bool
+) -> bytes:
     """Return the directory from which a symlink's target is resolved."""
-    if not target.startswith(b"/"):
+    if not link_target.startswith(b"/"):
         return link.rpartition(b"/")[0]
-    return b"" if is_magic else thread.paths.chroot
+    return ROOT_PATH if is_magic else thread.paths.chroot
 
 
 def _mount_behind_link(magic_link: bytes, thread: Thread) -> bytes | None:

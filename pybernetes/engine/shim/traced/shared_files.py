@@ -98,9 +98,11 @@ class SharedFiles:
             # If a descriptor's file has been unlinked, another file has its path now. That file
             # is used instead only if it is a copy that this tracer made.
             was_unlinked = host_path != real_path
-            if was_unlinked and status.st_ino not in self._was_original_open:
+            is_own_copy = status.st_ino in self._was_original_open
+            if was_unlinked and not is_own_copy:
                 raise failure(errno.ESTALE)
-            if self.count_names(status):  # it has not been copied yet
+            is_still_shared = self.count_names(status) > 0
+            if is_still_shared:
                 self._replace_with_copy(host_path)
         return ResolvedFile(file.path, host_path, os.lstat(host_path))
 

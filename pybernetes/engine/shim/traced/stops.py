@@ -59,7 +59,8 @@ class StopLoop:
     def __init__(self, child_pid: int, handlers: Handlers) -> None:
         self._child_pid = child_pid
         self._handlers = handlers
-        self._threads = Thread(child_pid).all_threads
+        first_thread = Thread(child_pid)
+        self._threads = first_thread.all_threads
         """The traced threads by TID. Each new `Thread` adds itself to this dictionary."""
         self._unreported_tids: set[int] = set()
         """New threads that stopped before their parent reported them."""
@@ -140,8 +141,8 @@ class StopLoop:
             signal_to_deliver = stop_signal
         # A thread is RUNNING unless its call was changed. SYSCALL stops it again at that call's
         # entry or return.
-        resume = ptrace.CONT if thread.state is State.RUNNING else ptrace.SYSCALL
-        ptrace.request(resume, thread.tid, 0, signal_to_deliver)
+        resume_request = ptrace.CONT if thread.state is State.RUNNING else ptrace.SYSCALL
+        ptrace.request(resume_request, thread.tid, 0, signal_to_deliver)
 
     def _is_outdated_freeze(self, thread: Thread, stop_signal: int) -> bool:
         """Return whether a signal is the SIGSTOP with which `pybernetes save` froze the container.
@@ -191,7 +192,7 @@ class StopLoop:
             action = -(error.errno or errno.EIO)
         except (OverflowError, ValueError):  # an address or a path that no call accepts
             action = -errno.EFAULT
-        thread.repetitions = 0  # counts how often a handler has had the current call repeated
+        thread.repetitions = 0
         if isinstance(action, int):
             thread.close_lent_descriptor()
             thread.skip_call(action)
@@ -200,22 +201,20 @@ class StopLoop:
         """Change the thread's call, or first make it allocate a buffer that is large enough."""
         if thread.buffer is NO_BUFFER and thread.spare_buffers:
             thread.buffer = thread.spare_buffers.pop()
-        # `arguments` are the new register values, and `memory` is the data that they point to.
-        arguments, memory = encode_arguments(rewrite.arguments, thread.buffer.address)
-        if len(memory) > thread.buffer.size or self._change_event is Event.FIRST_CHANGE:
-            _allocate_buffer_first(thread, size=max(BUFFER_BYTES_MIN, 2 * len(memory)))
+        register_values, buffer_content = encode_arguments(rewrite.arguments, thread.buffer.address)
+        needs_probe = self._change_event is Event.FIRST_CHANGE
+        if needs_probe or len(buffer_content) > thread.buffer.size:
+            _allocate_buffer_first(thread, size=max(BUFFER_BYTES_MIN, 2 * len(buffer_content)))
         else:
-            if memory:
-                thread.write(thread.buffer.address, memory)
-            if arguments:
-                thread.change_call(arguments, rewrite.call_number)
+            if buffer_content:
+                thread.write(thread.buffer.address, buffer_content)
+            if register_values:
+                thread.change_call(register_values, rewrite.call_number)
             thread.on_return = rewrite.on_return
         thread.advance(self._change_event)
 
     def _on_entry_or_return(self, thread: Thread) -> None:
-        """Handle a stop in a changed call: pass over its entry, and finish or repeat it on
-        return.
-        """
+        """Pass over the entry of a changed call, or finish or repeat the call at its return."""
         kernel_result = thread.read_result()
         if thread.state is State.PROBING:
             is_entry = kernel_result in (0, -errno.ENOSYS)  # mmap returns neither of these

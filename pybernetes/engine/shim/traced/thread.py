@@ -74,7 +74,7 @@ NO_BUFFER = ArgumentBuffer(address=0, size=0)
 
 
 class PathContext:
-    """The facts about a process's paths that the kernel does not know. Its threads share them."""
+    """What only the tracer knows about a process's paths. The process's threads share it."""
 
     def __init__(self, parent: "PathContext | None") -> None:
         self.chroot: bytes = parent.chroot if parent else b""

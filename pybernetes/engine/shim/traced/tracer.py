@@ -79,25 +79,25 @@ def enter(spec: Spec, container_pid: int) -> None:
     handlers = handlers_by_number(root, spec)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
-    if root.is_new:  # a container starts; otherwise, a command enters an existing one
+    if root.is_container_start:
         _become_tracee(handlers)
     else:
-        _become_tracee(handlers, entered_pid=container_pid)
+        _become_tracee(handlers, container_tracer_pid=container_pid)
     os.setsid()
 
 
-def _become_tracee(handlers: Handlers, *, entered_pid: int | None = None) -> None:
+def _become_tracee(handlers: Handlers, *, container_tracer_pid: int | None = None) -> None:
     """Fork, and return in the traced child; the parent becomes its tracer, and never returns.
 
-    For a command, `entered_pid` is the PID of the container's own tracer.
+    `container_tracer_pid` is given only for a command.
     """
-    relay_pipe = _fork_below_relay() if entered_pid else None
+    relay_pipe = _fork_below_relay() if container_tracer_pid else None
     ready_reader, ready_writer = os.pipe()
     if child_pid := os.fork():
         _seize_or_kill(child_pid)
         if relay_pipe is not None:
             os.dup2(relay_pipe, RELAY_DESCRIPTOR)
-        _run_tracer(child_pid, handlers, entered_pid)
+        _run_tracer(child_pid, handlers, container_tracer_pid)
     # Only the child gets here. It waits for the tracer, without which filtered calls would fail.
     # The read ends when the tracer closes the pipe, in `_close_inherited_descriptors`.
     os.close(ready_writer)
@@ -130,11 +130,11 @@ def _seize_or_kill(child_pid: int) -> None:
         raise StartError(f"ptrace: {error.strerror}") from error
 
 
-def _run_tracer(child_pid: int, handlers: Handlers, entered_pid: int | None) -> NoReturn:
+def _run_tracer(child_pid: int, handlers: Handlers, container_tracer_pid: int | None) -> NoReturn:
     """Serve the tracees' system calls, and exit with the child's exit code.
 
     A command's tracer reports that code to the relay. It then stays until the command's background
-    processes or the container (`entered_pid`) have exited.
+    processes or the container have exited.
     """
     loop = StopLoop(child_pid, handlers)
     _forward_signals(child_pid)
@@ -144,11 +144,11 @@ def _run_tracer(child_pid: int, handlers: Handlers, entered_pid: int | None) -> 
     gc.enable()
     exit_code = FAILURE_EXIT_CODE
     try:
-        if entered_pid:
-            # Exit with the container: this descriptor becomes readable when its tracer exits.
-            _thread.start_new_thread(_exit_when_readable, (exit_descriptor(entered_pid),))
+        if container_tracer_pid:
+            container_exited = exit_descriptor(container_tracer_pid)
+            _thread.start_new_thread(_exit_when_readable, (container_exited,))
         exit_code = loop.run_until_child_exits()
-        if entered_pid:
+        if container_tracer_pid:
             os.write(RELAY_DESCRIPTOR, bytes([exit_code]))
             os.closerange(0, len(STANDARD_STREAMS))  # the client waits for the output's end
             loop.run_until_all_exit()

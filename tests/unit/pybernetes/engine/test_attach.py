@@ -31,7 +31,7 @@ def attached(tmp_path, monkeypatch):
     @asynccontextmanager
     async def run(script, kill_remaining=lambda: None):
         spec = Spec(mode=PLAIN, stdin=True, stdin_once=True)
-        pipes = console.streams(spec)
+        pipes = console.create_pipes(spec)
         stdin, stdout, stderr = pipes.container_ends
         process = await asyncio.to_thread(
             subprocess.Popen, ["sh", "-c", script], stdin=stdin, stdout=stdout, stderr=stderr

@@ -32,7 +32,7 @@ async def use_sessions(terminals, count):
         held = []
 
         async def use(held=held):
-            session = await start_exec(partial(shim, held), terminals=terminals, stdin=True)
+            session = await start_exec(partial(shim, held), ptmx_path=terminals, stdin=True)
             try:
                 os.write(held[1], b"output")
                 async for _ in session.output():
@@ -68,7 +68,7 @@ def test_sessions_leave_no_descriptor(run, terminals):
 def test_closing_a_session_ends_its_blocked_reads_and_writes(run, terminals):
     async def main():
         held = []
-        session = await start_exec(partial(shim, held), terminals=terminals, stdin=True)
+        session = await start_exec(partial(shim, held), ptmx_path=terminals, stdin=True)
 
         async def read():
             async for _ in session.output():

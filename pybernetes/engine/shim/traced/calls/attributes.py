@@ -87,7 +87,7 @@ def _removexattr(where: FileArgument, root: Root, thread: Thread) -> Action:
 
 
 def _read_stored_name(thread: Thread, file: ResolvedFile) -> str:
-    """Return the host's name for the attribute that the call's second argument names."""
+    """Return the host's name for the attribute in the call's second argument."""
     name = os.fsdecode(thread.read_string(thread.arguments[1]))
     if name.startswith(PREFIX):
         raise failure(errno.ENOTSUP)

@@ -6,9 +6,9 @@ either fails a system call, by raising OSError or returning a negative errno, or
 know the container's users and mounts, so their rules are checked here.
 
 A `FileArgument` says which arguments of a call name a file: `PATH` is a path in the first argument,
-and `PATH_AT` is a directory descriptor followed by a path. `find_file` resolves these in the
-container's root. It returns the file, and the replacement arguments (by index) that lead to it on
-the host. With `is_entry=True`, it does not follow a symlink at the end of the path.
+and `PATH_AT` is a directory descriptor followed by a path. `find_file` and
+`find_directory_entry` resolve these in the container's root. They return the file, and the
+replacement arguments (by index) that lead to it on the host.
 
 Source: mkdir(2), link(2), unlink(2), rename(2).
 """
@@ -25,14 +25,15 @@ from ..files import ResolvedFile, record_creator
 from ..root import Root
 from ..thread import Thread
 from .file_arguments import (
-    AT_SYMLINK_FOLLOW,
     PATH,
     PATH_AT,
     PATH_NOFOLLOW,
     SECOND_PATH,
     FileArgument,
+    Follow,
     HandlerWithRoot,
     copy_up_and_redirect,
+    find_directory_entry,
     find_file,
 )
 
@@ -40,13 +41,8 @@ CHANGE_ENTRIES = os.W_OK | os.X_OK
 """The access to a directory that adding or removing an entry needs."""
 SECOND_PATH_AT = FileArgument(path_index=3, directory_index=2)
 LINKAT_SOURCE = FileArgument(
-    path_index=1,
-    directory_index=0,
-    flags_index=4,
-    follows_symlink=False,
-    inverting_flag=AT_SYMLINK_FOLLOW,
+    path_index=1, directory_index=0, flags_index=4, follow=Follow.IF_AT_SYMLINK_FOLLOW
 )
-"""The existing file of linkat. A symlink is followed only with the flag AT_SYMLINK_FOLLOW."""
 
 
 def require_creatable(root: Root, thread: Thread, file: ResolvedFile) -> ResolvedFile:
@@ -71,14 +67,14 @@ def _require_removable(root: Root, thread: Thread, file: ResolvedFile) -> None:
     directory = file.parent()
     directory.require_access(user, CHANGE_ENTRIES)
     is_sticky = directory.status.st_mode & stat.S_ISVTX
-    if is_sticky and not (
-        file.grants_owner_rights_to(user) or directory.grants_owner_rights_to(user)
-    ):
+    if not is_sticky:
+        return
+    if not (file.grants_owner_rights_to(user) or directory.grants_owner_rights_to(user)):
         raise failure(errno.EPERM)
 
 
 def _create(where: FileArgument, root: Root, thread: Thread) -> Action:
-    file, arguments = find_file(root, thread, where, is_entry=True)
+    file, arguments = find_directory_entry(root, thread, where)
     directory = require_creatable(root, thread, file)
 
     def record_owner(result: int) -> int:
@@ -91,14 +87,16 @@ def _create(where: FileArgument, root: Root, thread: Thread) -> Action:
 
 def _symlink(where: FileArgument, root: Root, thread: Thread) -> Action:
     """Handle symlink. Its target stays as it is, for `Root.resolve` to interpret later."""
-    file, arguments = find_file(root, thread, where, is_entry=True)
+    file, arguments = find_directory_entry(root, thread, where)
     require_creatable(root, thread, file)
     return Rewrite(arguments)
 
 
-def _link(old: FileArgument, new: FileArgument, root: Root, thread: Thread) -> Action:
-    source, source_arguments = find_file(root, thread, old)
-    target, target_arguments = find_file(root, thread, new, is_entry=True)
+def _link(
+    where_source: FileArgument, where_target: FileArgument, root: Root, thread: Thread
+) -> Action:
+    source, source_arguments = find_file(root, thread, where_source)
+    target, target_arguments = find_directory_entry(root, thread, where_target)
     require_creatable(root, thread, target)
     if not source.exists:
         return -errno.ENOENT
@@ -107,19 +105,21 @@ def _link(old: FileArgument, new: FileArgument, root: Root, thread: Thread) -> A
         return -errno.EXDEV
     root.require_writable_mount(source, thread)
     # A file that is shared with the image is copied first, so that both names see later writes.
-    source_arguments |= copy_up_and_redirect(root, source, old)
+    source_arguments |= copy_up_and_redirect(root, source, where_source)
     return Rewrite(source_arguments | target_arguments)
 
 
 def _remove(where: FileArgument, root: Root, thread: Thread) -> Action:
-    file, arguments = find_file(root, thread, where, is_entry=True)
+    file, arguments = find_directory_entry(root, thread, where)
     _require_removable(root, thread, file)
     return Rewrite(arguments)
 
 
-def _rename(old: FileArgument, new: FileArgument, root: Root, thread: Thread) -> Action:
-    source, source_arguments = find_file(root, thread, old, is_entry=True)
-    target, target_arguments = find_file(root, thread, new, is_entry=True)
+def _rename(
+    where_source: FileArgument, where_target: FileArgument, root: Root, thread: Thread
+) -> Action:
+    source, source_arguments = find_directory_entry(root, thread, where_source)
+    target, target_arguments = find_directory_entry(root, thread, where_target)
     source_parent = source.path.rpartition(b"/")[0]
     target_parent = target.path.rpartition(b"/")[0]
     if root.mount_point_of(source_parent) != root.mount_point_of(target_parent):

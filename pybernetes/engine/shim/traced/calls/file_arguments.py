@@ -1,4 +1,4 @@
-"""Finds the file that the arguments of a container's system call name.
+"""Finds the file on which a container's system call operates.
 
 The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
 container's paths in system calls with the host's.
@@ -11,6 +11,7 @@ the path in the same order in all forms.
 import errno
 import os
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import NamedTuple
 
 from pybernetes.linux.mounting import AT_EMPTY_PATH, AT_FDCWD
@@ -26,93 +27,138 @@ AT_SYMLINK_FOLLOW = 0x400
 HandlerWithRoot = Callable[[Root, Thread], Action]
 
 
+class Follow(Enum):
+    """When a call follows a symlink at the end of its path."""
+
+    ALWAYS = auto()
+    NEVER = auto()
+    UNLESS_AT_SYMLINK_NOFOLLOW = auto()
+    IF_AT_SYMLINK_FOLLOW = auto()
+
+
 class FileArgument(NamedTuple):
-    """Which of a call's arguments name a file."""
+    """The positions of the arguments with which a call identifies a file."""
 
     path_index: int
     directory_index: int | None = None
     """The index of the argument with the directory descriptor at which a relative path starts."""
     flags_index: int | None = None
-    follows_symlink: bool = True
-    inverting_flag: int = AT_SYMLINK_NOFOLLOW
-    """The flag that inverts `follows_symlink`."""
+    follow: Follow = Follow.ALWAYS
 
 
 PATH = FileArgument(path_index=0)
 """As in stat(path)."""
-PATH_NOFOLLOW = FileArgument(path_index=0, follows_symlink=False)
+PATH_NOFOLLOW = FileArgument(path_index=0, follow=Follow.NEVER)
 """As in lstat(path)."""
 DESCRIPTOR = FileArgument(path_index=0, directory_index=0)
 """As in fstat(descriptor), where a descriptor takes the place of the path."""
 PATH_AT = FileArgument(path_index=1, directory_index=0)
 """As in openat(directory, path)."""
+PATH_AT_NOFOLLOW = FileArgument(path_index=1, directory_index=0, follow=Follow.NEVER)
+"""As in readlinkat(directory, path)."""
 SECOND_PATH = FileArgument(path_index=1)
 """As the new name in rename(old, new)."""
 
 
 def path_at(*, flags_index: int) -> FileArgument:
     """Return PATH_AT for a call that takes AT_SYMLINK_NOFOLLOW and AT_EMPTY_PATH."""
-    return PATH_AT._replace(flags_index=flags_index)
+    return PATH_AT._replace(flags_index=flags_index, follow=Follow.UNLESS_AT_SYMLINK_NOFOLLOW)
 
 
-def find_file(
-    root: Root, thread: Thread, where: FileArgument, *, follow: bool = True, is_entry: bool = False
-) -> tuple[ResolvedFile, NewArguments]:
-    """Return the file that a call names, and the new arguments that lead the kernel to it.
+def find_file(root: Root, thread: Thread, where: FileArgument) -> tuple[ResolvedFile, NewArguments]:
+    """Return the file of a call, and the new arguments that lead the kernel to it.
 
     The new arguments are keyed by index, such as `{0: host_path}`; `{}` leaves the call unchanged.
     `root` is the container's file system, and `thread` is stopped at the call. Raises OSError.
-
-    With `follow=False`, a final symlink is not followed, whatever `where` says. `is_entry` is for a
-    call that adds the name to its directory or removes it. Such a call follows no final symlink,
-    not even before a slash.
     """
-    path_index, directory_index, flags_index, follows_symlink, inverting_flag = where
-    arguments = thread.arguments
-    directory = AT_FDCWD if directory_index is None else as_int(arguments[directory_index])
-    flags = 0 if flags_index is None else arguments[flags_index]
+    if where is DESCRIPTOR:
+        return file_of_descriptor(thread, _descriptor_argument(thread, where)), {}
+    flags = 0 if where.flags_index is None else thread.arguments[where.flags_index]
+    path_address = thread.arguments[where.path_index]
     # With AT_EMPTY_PATH, a NULL or empty path means the descriptor's own file.
-    if where is DESCRIPTOR or (flags & AT_EMPTY_PATH and not arguments[path_index]):
-        return file_of_descriptor(thread, directory), {}
-    given_path = thread.read_string(arguments[path_index])
-    if not given_path:
-        if flags & AT_EMPTY_PATH:
-            return file_of_descriptor(thread, directory), {}
+    allows_empty_path = flags & AT_EMPTY_PATH
+    given_path = b"" if allows_empty_path and not path_address else thread.read_string(path_address)
+    if allows_empty_path and not given_path:
+        return file_of_descriptor(thread, _descriptor_argument(thread, where)), {}
+
+    start = _start_directory(root, thread, where, given_path)
+    file = root.resolve(given_path, thread, start, follow=_should_follow(where.follow, flags))
+    return file, _redirect(root, file, where, given_path, start)
+
+
+def find_directory_entry(
+    root: Root, thread: Thread, where: FileArgument
+) -> tuple[ResolvedFile, NewArguments]:
+    """Like `find_file`, for a call that adds a name to a directory or removes one.
+
+    Such a call never follows a final symlink, not even one with a trailing slash.
+    """
+    given_path = thread.read_string(thread.arguments[where.path_index])
+    start = _start_directory(root, thread, where, given_path)
+    file = root.resolve(_without_trailing_slashes(given_path), thread, start, follow=False)
+    return file, _redirect(root, file, where, given_path, start)
+
+
+def _descriptor_argument(thread: Thread, where: FileArgument) -> int:
+    if where.directory_index is None:
+        return AT_FDCWD
+    return as_int(thread.arguments[where.directory_index])
+
+
+def _start_directory(root: Root, thread: Thread, where: FileArgument, path: bytes) -> bytes | None:
+    """Return where a relative path starts; None for an absolute one. An empty path is an error."""
+    if not path:
         raise failure(errno.ENOENT)
+    if path.startswith(b"/"):
+        return None
+    return root.path_of_descriptor(thread, _descriptor_argument(thread, where))
 
-    # `untranslated_path` is the host's path to which the kernel would follow the unchanged call.
-    if given_path.startswith(b"/"):
-        start = None
-        untranslated_path = given_path
-    else:
-        start = root.path_of_descriptor(thread, directory)
-        untranslated_path = root.on_host(start) + b"/" + given_path
-    if flags & inverting_flag:
-        follows_symlink = not follows_symlink
-    trimmed_path = given_path.rstrip(b"/") or given_path
-    if is_entry:
-        file = root.resolve(trimmed_path, thread, start, follow=False)
-    else:
-        file = root.resolve(given_path, thread, start, follow=follow and follows_symlink)
 
-    # The kernel has rules for how a path ends: rmdir("a/.") and unlink("a/") fail, for example.
+def _should_follow(follow: Follow, flags: int) -> bool:
+    if follow is Follow.ALWAYS:
+        return True
+    if follow is Follow.UNLESS_AT_SYMLINK_NOFOLLOW:
+        return not flags & AT_SYMLINK_NOFOLLOW
+    if follow is Follow.IF_AT_SYMLINK_FOLLOW:
+        return bool(flags & AT_SYMLINK_FOLLOW)
+    return False
+
+
+def _redirect(
+    root: Root, file: ResolvedFile, where: FileArgument, given_path: bytes, start: bytes | None
+) -> NewArguments:
+    """Return the arguments that replace the given path with the file's path on the host."""
+    # Keep the path's ending, for which the kernel has rules: rmdir("a/.") and unlink("a/") fail.
     host_path = file.host_path
-    if trimmed_path.rpartition(b"/")[2] in (b".", b".."):
+    trimmed_path = _without_trailing_slashes(given_path)
+    last_name = trimmed_path.rpartition(b"/")[2]
+    if last_name in (b".", b".."):
         host_path += b"/."
     elif trimmed_path != given_path:
         host_path += b"/"
-    if host_path == untranslated_path:  # an unchanged call needs no ptrace stop at its return
-        return file, {}
-    return file, {path_index: host_path}
+
+    # If the given path leads there by itself, leave it. That saves a ptrace stop at the return.
+    given_path_on_host = given_path if start is None else root.on_host(start) + b"/" + given_path
+    if given_path_on_host == host_path:
+        return {}
+    return {where.path_index: host_path}
+
+
+def _without_trailing_slashes(path: bytes) -> bytes:
+    return path.rstrip(b"/") or path  # the root directory keeps its slash
 
 
 def file_of_descriptor(thread: Thread, descriptor: int) -> ResolvedFile:
     """Return the file of a descriptor or of AT_FDCWD. Raises OSError."""
-    link = thread.proc_link(descriptor)
+    proc_link = thread.proc_link(descriptor)
     try:
-        return ResolvedFile(link, link, os.stat(link), is_descriptor=True)
+        status = os.stat(proc_link)
     except FileNotFoundError as error:
         raise failure(errno.EBADF) from error
+    # The container shares the host's /proc, so the link has the same path in both.
+    return ResolvedFile(
+        path=proc_link, host_path=proc_link, status_if_exists=status, is_descriptor=True
+    )
 
 
 def copy_up_and_redirect(root: Root, file: ResolvedFile, where: FileArgument) -> NewArguments:

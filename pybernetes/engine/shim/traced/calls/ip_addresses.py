@@ -45,11 +45,11 @@ IPV6_ONLY_SUFFIX = "-6"
 LOCAL_IPS = sockaddr.ANY_IPS + sockaddr.LOCALHOST_IPS
 REMEMBERED_ADDRESSES_MAX = 4096
 
-# Calls such as getsockname must return the address that the program gave, so it is remembered. Its
-# "subject" says which of a socket's addresses it is: the real endpoint of a peer, or one of these.
+# Calls such as getsockname must return the address that the program gave, so it is remembered. A
+# socket may have several. The key of each is the real endpoint of a peer, or one of these.
 OWN_ADDRESS = b"own"
 """The address to which the socket is bound."""
-UNKNOWN_PORT = b"any"
+PORT_NOT_YET_READ = b"any"
 """The socket was bound to port 0, and the program has not yet asked which port it got."""
 
 
@@ -64,7 +64,7 @@ class IpAddresses:
         second_byte = (self._ip[1] - PRIVATE_LOCALHOST_OFFSET) % 256
         self._private_localhost = bytes([127, second_byte]) + self._ip[2:]
         self._given_addresses: dict[tuple[int, bytes], bytes] = {}
-        """The latest addresses that programs gave, by the socket's inode and their subject."""
+        """The latest addresses that programs gave, by the socket's inode and an address key."""
 
     def bind(self, thread: Thread, given: bytes) -> Action:
         """Replace the address to bind, and publish the server once the call succeeds.
@@ -73,11 +73,11 @@ class IpAddresses:
         the call is then repeated with an IPv6 address. Returns None if the call can run unchanged.
         """
         if self._has_own_ip and sockaddr.port(given) == 0:
-            self._remember(thread, UNKNOWN_PORT, given)
+            self._remember(thread, PORT_NOT_YET_READ, given)
         is_udp = _is_udp(thread)
-        is_moved = self._is_container_port(given)
-        is_ipv6_only = thread.repetitions > 0
-        if is_ipv6_only:
+        needs_link = self._is_fixed_local_port(given)
+        is_ipv6_retry = thread.repetitions > 0
+        if is_ipv6_retry:
             real = _find_free_ipv6_address(given)
         else:
             real = self._choose_server_address(given, is_udp=is_udp)
@@ -86,35 +86,34 @@ class IpAddresses:
 
         def publish_or_repeat(result: int) -> int | None:
             """Given the kernel's result, return what the program sees, or None to repeat."""
-            if is_moved and not is_ipv6_only and _needs_real_ipv6(given, error_number=-result):
+            if needs_link and not is_ipv6_retry and _needs_real_ipv6(given, error_number=-result):
                 return None
             if result != 0:
                 return result
             self._remember(thread, OWN_ADDRESS, given)
             link = self._server_link(given, is_udp=is_udp)
-            if is_ipv6_only:
+            if is_ipv6_retry:
                 self._replace_link(link + IPV6_ONLY_SUFFIX, target=str(sockaddr.port(real)))
-            elif is_moved:
+            elif needs_link:
                 self._replace_link(link, target=sockaddr.ipv4_text(real))
             return 0
 
-        # The kernel gets `real` as the second argument, and its result goes to the callback.
-        return Rewrite({1: real}, publish_or_repeat)
+        return Rewrite(arguments={1: real}, on_return=publish_or_repeat)
 
     def _choose_server_address(self, given: bytes, *, is_udp: bool) -> bytes:
-        if not self._is_container_port(given):
+        if not self._is_fixed_local_port(given):
             address = given
         elif sockaddr.ip(given) in sockaddr.ANY_IPS:
             address = sockaddr.with_ipv4(given, self._ip)
         else:
             address = sockaddr.with_ipv4(given, self._private_localhost)
-        host = sockaddr.ipv4_text(address)
-        if not host:
+        ipv4 = sockaddr.ipv4_text(address)
+        if not ipv4:
             return address
         if is_udp:
-            real_port = self._ports.real(host, sockaddr.port(address), is_tcp=False)
+            real_port = self._ports.real(ipv4, sockaddr.port(address), is_tcp=False)
         else:
-            real_port = self._ports.divert_if_taken(host, sockaddr.port(address))
+            real_port = self._ports.divert_if_taken(ipv4, sockaddr.port(address))
         return sockaddr.with_port(address, real_port)
 
     def source_for(self, destination: bytes) -> bytes | None:
@@ -127,11 +126,11 @@ class IpAddresses:
         """Return the real address of a peer, and remember how the program named that peer."""
         is_udp = _is_udp(thread)
         server = given
-        if self._is_container_port(given):
+        if self._is_fixed_local_port(given):
             server = self._find_local_server(given, is_udp=is_udp)
         real = server
-        if host := sockaddr.ipv4_text(server):
-            real_port = self._ports.real(host, sockaddr.port(server), is_tcp=not is_udp)
+        if ipv4 := sockaddr.ipv4_text(server):
+            real_port = self._ports.real(ipv4, sockaddr.port(server), is_tcp=not is_udp)
             real = sockaddr.with_port(server, real_port)
         if server != given:
             self._remember(thread, sockaddr.endpoint(real), given)
@@ -143,7 +142,8 @@ class IpAddresses:
         if os.path.islink(link):
             return sockaddr.with_ipv4(given, inet_aton(os.readlink(link)))
         ipv6_link = link + IPV6_ONLY_SUFFIX
-        if not sockaddr.ipv4_text(given) and os.path.islink(ipv6_link):
+        is_ipv6 = not sockaddr.ipv4_text(given)
+        if is_ipv6 and os.path.islink(ipv6_link):
             return sockaddr.with_port(given, int(os.readlink(ipv6_link)))
         return given
 
@@ -154,28 +154,28 @@ class IpAddresses:
         """
         if self._given_addresses:
             inode = _socket_file(thread).status.st_ino
-            if not is_peer and (inode, UNKNOWN_PORT) in self._given_addresses:
-                del self._given_addresses[inode, UNKNOWN_PORT]
+            if not is_peer and (inode, PORT_NOT_YET_READ) in self._given_addresses:
+                del self._given_addresses[inode, PORT_NOT_YET_READ]
                 self._remove_stale_links(thread, real)
-            subject = sockaddr.endpoint(real) if is_peer else OWN_ADDRESS
-            if given := self._given_addresses.get((inode, subject)):
+            address_key = sockaddr.endpoint(real) if is_peer else OWN_ADDRESS
+            if given := self._given_addresses.get((inode, address_key)):
                 return given.ljust(len(real), b"\0")[: len(real)]
         address = real
-        if host := sockaddr.ipv4_text(real):
-            address = sockaddr.with_port(real, self._ports.nominal(host, sockaddr.port(real)))
+        if ipv4 := sockaddr.ipv4_text(real):
+            address = sockaddr.with_port(real, self._ports.nominal(ipv4, sockaddr.port(real)))
         if self._has_own_ip and sockaddr.ip(real).endswith(self._private_localhost):
             address = sockaddr.with_ipv4(address, sockaddr.LOCALHOST_IPV4)
         return address
 
-    def _is_container_port(self, address: bytes) -> bool:
+    def _is_fixed_local_port(self, address: bytes) -> bool:
         """Return whether an address is a fixed port that a network namespace would keep apart."""
         if not self._has_own_ip:
             return False
         return sockaddr.port(address) != 0 and sockaddr.ip(address) in LOCAL_IPS
 
-    def _remember(self, thread: Thread, subject: bytes, given: bytes) -> None:
+    def _remember(self, thread: Thread, address_key: bytes, given: bytes) -> None:
         inode = _socket_file(thread).status.st_ino
-        self._given_addresses[inode, subject] = given
+        self._given_addresses[inode, address_key] = given
         if len(self._given_addresses) > REMEMBERED_ADDRESSES_MAX:
             oldest_key = next(iter(self._given_addresses))
             del self._given_addresses[oldest_key]

@@ -73,8 +73,8 @@ def _stat(where: FileArgument, root: Root, thread: Thread) -> Action:
     flags = 0 if file.is_descriptor else AT_SYMLINK_NOFOLLOW
     if libc.syscall(SYS_NEWFSTATAT, AT_FDCWD, file.host_path, _status_buffer, flags) < 0:
         return -ctypes.get_errno()
-    buffer = thread.arguments[where.path_index + 1]
-    thread.write(buffer, _patch_status(root, thread, file, CPU.stat_layout))
+    result_address = thread.arguments[where.path_index + 1]
+    thread.write(result_address, _patch_status(root, thread, file, CPU.stat_layout))
     return 0
 
 
@@ -82,13 +82,13 @@ def _statx(where: FileArgument, root: Root, thread: Thread) -> Action:
     file, _ = find_file(root, thread, where)
     if not file.exists:
         return -errno.ENOENT
-    given_flags, mask, buffer = thread.arguments[2:5]
+    given_flags, mask, result_address = thread.arguments[2:5]
     flags = given_flags & AT_STATX_SYNC_TYPE
     if not file.is_descriptor:
         flags |= AT_SYMLINK_NOFOLLOW
     if libc.syscall(SYS_STATX, AT_FDCWD, file.host_path, flags, as_int(mask), _status_buffer) < 0:
         return -ctypes.get_errno()
-    thread.write(buffer, _patch_status(root, thread, file, STATX_LAYOUT))
+    thread.write(result_address, _patch_status(root, thread, file, STATX_LAYOUT))
     return 0
 
 
@@ -120,9 +120,9 @@ def _reported_ownership(file: ResolvedFile, thread: Thread) -> Ownership:
     elif not can_have_record(mode) and file.status.st_uid == NODE_UID:
         # A symlink, socket or FIFO has no record. Report the directory's owner, who most likely
         # created it, unless the directory is world-writable.
-        directory = file.parent().read_record()
-        if directory and not directory.mode & stat.S_IWOTH:
-            return Ownership(directory.uid, directory.gid, mode)
+        directory_record = file.parent().read_record()
+        if directory_record and not directory_record.mode & stat.S_IWOTH:
+            return Ownership(directory_record.uid, directory_record.gid, mode)
     return file.ownership_for(thread.credentials)
 
 
@@ -181,17 +181,17 @@ def _chmod(where: FileArgument, root: Root, thread: Thread) -> Action:
 
 def _chown(where: FileArgument, root: Root, thread: Thread) -> Action:
     file, _ = find_file(root, thread, where)
-    uid = as_unsigned(thread.arguments[where.path_index + 1])
-    gid = as_unsigned(thread.arguments[where.path_index + 2])
+    given_uid = as_unsigned(thread.arguments[where.path_index + 1])
+    given_gid = as_unsigned(thread.arguments[where.path_index + 2])
     old = file.ownership_for(thread.credentials)
     root.require_writable_mount(file, thread)
     new = Ownership(
-        uid=old.uid if uid == NO_ID else uid,
-        gid=old.gid if gid == NO_ID else gid,
+        uid=old.uid if given_uid == NO_ID else given_uid,
+        gid=old.gid if given_gid == NO_ID else given_gid,
         mode=_mode_after_chown(old.mode),
     )
-    names_an_id = uid != NO_ID or gid != NO_ID
-    if names_an_id and not _may_chown(thread.credentials, old, new):
+    is_any_id_given = given_uid != NO_ID or given_gid != NO_ID
+    if is_any_id_given and not _may_chown(thread.credentials, old, new):
         return -errno.EPERM
     if not can_have_record(old.mode):
         return 0

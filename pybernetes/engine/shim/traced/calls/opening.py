@@ -31,12 +31,14 @@ from .file_arguments import (
     PATH_AT,
     SECOND_PATH,
     FileArgument,
+    Follow,
     HandlerWithRoot,
     copy_up_and_redirect,
     find_file,
 )
 
 IN_DONT_FOLLOW = 0x2000000
+WRITE_FLAGS = os.O_WRONLY | os.O_RDWR | os.O_TRUNC
 ACCESS_BY_OPEN_MODE = {
     os.O_RDONLY: os.R_OK,
     os.O_WRONLY: os.W_OK,
@@ -56,13 +58,14 @@ def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = N
     if flags & os.O_PATH:  # such a call neither creates a file nor reaches its content
         flags &= os.O_PATH | os.O_NOFOLLOW
     must_be_new = flags & os.O_CREAT and flags & os.O_EXCL
-    follow = not (must_be_new or flags & os.O_NOFOLLOW)
-    file, arguments = find_file(root, thread, where, follow=follow)
+    if must_be_new or flags & os.O_NOFOLLOW:
+        where = where._replace(follow=Follow.NEVER)
+    file, arguments = find_file(root, thread, where)
     status = file.status_if_exists
 
-    created_in = None  # the directory in which the call creates a file, if it does
+    creation_directory = None  # stays None unless the call creates a file
     if must_be_new or (flags & os.O_CREAT and status is None):
-        created_in = require_creatable(root, thread, file)
+        creation_directory = require_creatable(root, thread, file)
     elif status is None:
         return -errno.ENOENT
     elif flags & os.O_DIRECTORY and not stat.S_ISDIR(status.st_mode):
@@ -70,35 +73,41 @@ def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = N
     elif flags & os.O_TMPFILE == os.O_TMPFILE:  # the path names the directory of a nameless file
         root.require_writable_mount(file, thread)
         file.require_access(thread.credentials, CHANGE_ENTRIES)
-        created_in = file
+        creation_directory = file
     elif file.path.startswith(b"/proc/") and (content := emulated_content(root, thread, file.path)):
         return _open_in_memory(thread, where, flags, content)
-    elif flags & (os.O_ACCMODE | os.O_TRUNC):  # a write, because O_RDONLY is 0
+    elif flags & WRITE_FLAGS:
         arguments |= _prepare_for_writing(root, thread, file, where, flags)
     elif not flags & os.O_PATH:
         file.require_access(thread.credentials, os.R_OK)
 
-    # If several mounts show a file, its host path does not tell through which one it was opened.
-    ambiguous_mount = None
-    if root.overlapping_mounts:
-        mount_point = root.mount_point_of(file.path)
-        if mount_point in root.overlapping_mounts:
-            ambiguous_mount = mount_point
-    if created_in is None and ambiguous_mount is None:
+    ambiguous_mount = _ambiguous_mount_of(root, file)
+    if creation_directory is None and ambiguous_mount is None:
         return Rewrite(arguments)
-    on_return = partial(_record_opened_file, thread, created_in, ambiguous_mount)
+    on_return = partial(_record_opened_file, thread, creation_directory, ambiguous_mount)
     return Rewrite(arguments, on_return)
 
 
+def _ambiguous_mount_of(root: Root, file: ResolvedFile) -> bytes | None:
+    """Return a file's mount point if its host path may not reveal it, because mounts overlap."""
+    if not root.overlapping_mounts:
+        return None
+    mount_point = root.mount_point_of(file.path)
+    return mount_point if mount_point in root.overlapping_mounts else None
+
+
 def _record_opened_file(
-    thread: Thread, created_in: ResolvedFile | None, ambiguous_mount: bytes | None, result: int
+    thread: Thread,
+    creation_directory: ResolvedFile | None,
+    ambiguous_mount: bytes | None,
+    result: int,
 ) -> int:
     """Record the owner of a new file, and the mount of a file that several mounts show."""
     if result < 0:
         return result
     descriptor = result
-    if created_in is not None:
-        record_creator(thread.proc_link(descriptor), thread.credentials, created_in)
+    if creation_directory is not None:
+        record_creator(thread.proc_link(descriptor), thread.credentials, creation_directory)
     if ambiguous_mount is not None:
         # Reinsert the entry at the end: for an unknown descriptor, `Root` tries the latest first.
         thread.paths.opened_through.pop(descriptor, None)
@@ -158,11 +167,12 @@ def _truncate(root: Root, thread: Thread) -> Action:
 def _inotify_add_watch(root: Root, thread: Thread) -> Action:
     """Watch a private copy, because a layer's file would never report a change."""
     mask = thread.arguments[2]
-    file, arguments = find_file(root, thread, SECOND_PATH, follow=not mask & IN_DONT_FOLLOW)
+    where = SECOND_PATH._replace(follow=Follow.NEVER) if mask & IN_DONT_FOLLOW else SECOND_PATH
+    file, arguments = find_file(root, thread, where)
     file.require_access(thread.credentials, os.R_OK)
     if root.shared_files.is_shared(file) and not root.is_read_only(file.path):
         root.require_writable_mount(file, thread)  # the path may be a descriptor's link
-        arguments |= copy_up_and_redirect(root, file, SECOND_PATH)
+        arguments |= copy_up_and_redirect(root, file, where)
     return Rewrite(arguments)
 
 

@@ -5,7 +5,7 @@ The tracer emulates a container with ptrace where the host forbids namespaces. A
 the call with other arguments, or None to run it unchanged. Raising `failure` also fails the call.
 
 `root` translates between the container's paths and the host's. `where` says how a call names its
-file: by PATH, by DESCRIPTOR, or by a path relative to a descriptor (PATH_AT). `find_file` returns
+file: by PATH, by DESCRIPTOR, or by a path relative to a descriptor. `find_file` returns
 that file, and the call's arguments with the host's path in place of the container's.
 
 Source: chdir(2), chroot(2), getcwd(2), readlink(2).
@@ -26,14 +26,15 @@ from ..thread import Thread, as_int
 from .file_arguments import (
     DESCRIPTOR,
     PATH,
-    PATH_AT,
+    PATH_AT_NOFOLLOW,
+    PATH_NOFOLLOW,
     FileArgument,
     HandlerWithRoot,
     file_of_descriptor,
     find_file,
 )
 
-LINKS_TO_THE_READER = (b"/proc/self", b"/proc/thread-self")
+PROC_SELF_LINKS = (b"/proc/self", b"/proc/thread-self")
 """The thread must read these links itself, or they would name the tracer."""
 
 
@@ -83,14 +84,14 @@ def _getcwd(root: Root, thread: Thread) -> Action:
 
 def _readlink(where: FileArgument, root: Root, thread: Thread) -> Action:
     path_address, buffer, size_argument, *_ = thread.arguments[where.path_index :]
-    if where is PATH_AT and thread.read(path_address, 1) == b"\0":
+    if where is PATH_AT_NOFOLLOW and thread.read(path_address, 1) == b"\0":
         return None  # with an empty path, the descriptor is the symlink
-    link, arguments = find_file(root, thread, where, follow=False)
+    link, arguments = find_file(root, thread, where)
     if not stat.S_ISLNK(link.status.st_mode):
         return -errno.EINVAL
     buffer_size = as_int(size_argument)
     # Leave these cases to the kernel, which also reports the invalid size.
-    if buffer_size <= 0 or link.path in LINKS_TO_THE_READER:
+    if buffer_size <= 0 or link.path in PROC_SELF_LINKS:
         return Rewrite(arguments)
     target = root.read_link(link.path, thread)
     if link.host_path.startswith(b"/proc/"):
@@ -106,6 +107,6 @@ HANDLERS: dict[str, HandlerWithRoot] = {
     "chroot": _chroot,
     "fchdir": partial(_chdir, DESCRIPTOR),
     "getcwd": _getcwd,
-    "readlink": partial(_readlink, PATH),
-    "readlinkat": partial(_readlink, PATH_AT),
+    "readlink": partial(_readlink, PATH_NOFOLLOW),
+    "readlinkat": partial(_readlink, PATH_AT_NOFOLLOW),
 }

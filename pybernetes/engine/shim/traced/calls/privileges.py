@@ -41,10 +41,10 @@ PR_CAP_AMBIENT_CLEAR_ALL = 4
 def _capget(thread: Thread) -> Action:
     header_address, data_address = thread.arguments[:2]
     version, tid = HEADER.unpack(thread.read(header_address, HEADER.size))
-    subject = thread.all_threads.get(tid or thread.tid)
-    if version not in DATA_BYTES_BY_VERSION or not data_address or subject is None:
+    target_thread = thread.all_threads.get(tid or thread.tid)
+    if version not in DATA_BYTES_BY_VERSION or not data_address or target_thread is None:
         return None  # the program probes the version, or asks about a process of the host
-    credentials = subject.credentials
+    credentials = target_thread.credentials
     sets = (credentials.effective, credentials.permitted, credentials.inheritable)
     low_halves = [as_unsigned(mask) for mask in sets]  # keeps the low 32 bits
     high_halves = [mask >> HALF_SET_BITS for mask in sets]

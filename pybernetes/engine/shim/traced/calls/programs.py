@@ -55,24 +55,25 @@ def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
     if given_path == b"/proc/self/exe":  # this file needs no changes, and may have been deleted
         _prepare_credentials(thread, thread.credentials.program)
         return None
-    named_file, _ = find_file(root, thread, where)
-    if stat.S_ISLNK(named_file.status.st_mode):  # with AT_SYMLINK_NOFOLLOW
+    program_file, _ = find_file(root, thread, where)
+    if stat.S_ISLNK(program_file.status.st_mode):  # with AT_SYMLINK_NOFOLLOW
         return -errno.ELOOP
-    binary = _find_binary(root, thread, named_file, _script_path(thread, where, given_path))
+    binary = _find_binary(root, thread, program_file, _script_path(thread, where, given_path))
     if binary.head.startswith(ELF_32_MAGIC):
         raise root.refusals.refuse("a 32-bit program", errno.ENOEXEC)
 
-    file = binary.file
-    ownership = file.ownership_for(thread.credentials)
-    privileges = ProgramPrivileges.of_file(ownership, file.read_attribute(RECORDED_CAPABILITY))
+    binary_file = binary.file
+    ownership = binary_file.ownership_for(thread.credentials)
+    capability_attribute = binary_file.read_attribute(RECORDED_CAPABILITY)
+    privileges = ProgramPrivileges.of_file(ownership, capability_attribute)
     _prepare_credentials(thread, privileges)
 
     # A program that was named by a descriptor (fexecve) runs by its path, if it still has one,
     # because it may look for other files beside itself.
-    if file.is_descriptor and file.status.st_nlink:
-        file = root.resolve(root.read_link(file.path, thread), thread)
-    host_path = _make_loadable(root, thread, file, binary.head)
-    process_name = os.path.basename(given_path or file.path)
+    if binary_file.is_descriptor and binary_file.status.st_nlink:
+        binary_file = root.resolve(root.read_link(binary_file.path, thread), thread)
+    host_path = _make_loadable(root, thread, binary_file, binary.head)
+    process_name = os.path.basename(given_path or binary_file.path)
     # The kernel names a process after the path that it executes, so this may be a symlink.
     host_path = root.program_copies.ensure_name(host_path, process_name)
 
@@ -101,13 +102,13 @@ def _script_path(thread: Thread, where: FileArgument, given_path: bytes) -> byte
     return (b"/dev/fd/%d/%s" % (directory, given_path)).rstrip(b"/")
 
 
-def _find_binary(root: Root, thread: Thread, file: ResolvedFile, path: bytes) -> _Binary:
+def _find_binary(root: Root, thread: Thread, file: ResolvedFile, script_path: bytes) -> _Binary:
     """Follow `#!` lines to a file that is no script. Raises OSError."""
     script_arguments: list[bytes] = []
     for _ in range(CHAINED_FILES_MAX):
         _require_executable(thread, file)
-        with open(file.host_path, "rb") as content:
-            head = content.read(HEAD_BYTES)
+        with open(file.host_path, "rb") as stream:
+            head = stream.read(HEAD_BYTES)
         if not head.startswith(b"#!"):
             return _Binary(file, head, script_arguments)
         shebang = SHEBANG.match(head)
@@ -118,9 +119,9 @@ def _find_binary(root: Root, thread: Thread, file: ResolvedFile, path: bytes) ->
             command.append(argument)
         # For `./run` with `#!/bin/sh -e`, this gives `/bin/sh -e ./run`. If the script is itself an
         # interpreter, the arguments collected so far follow.
-        script_arguments = [*command, path, *script_arguments[1:]]
-        path = shebang["interpreter"]
-        file = root.resolve(path, thread)
+        script_arguments = [*command, script_path, *script_arguments[1:]]
+        script_path = shebang["interpreter"]
+        file = root.resolve(script_path, thread)
     raise failure(errno.ELOOP)
 
 
@@ -132,9 +133,9 @@ def _require_executable(thread: Thread, file: ResolvedFile) -> None:
 
 def _make_loadable(root: Root, thread: Thread, program: ResolvedFile, head: bytes) -> bytes:
     """Return the host's path of a binary, or of a copy if its ELF interpreter is elsewhere."""
-    with open(program.host_path, "rb") as content:
-        status = os.fstat(content.fileno())
-        interpreter = read_elf_interpreter(content.fileno(), head, status.st_size)
+    with open(program.host_path, "rb") as stream:
+        status = os.fstat(stream.fileno())
+        interpreter = read_elf_interpreter(stream.fileno(), head, status.st_size)
         if interpreter is None:
             return program.host_path
         interpreter_file = root.resolve(interpreter.path, thread)
@@ -145,7 +146,7 @@ def _make_loadable(root: Root, thread: Thread, program: ResolvedFile, head: byte
         # image layer never changes, but its ctime does whenever a container starts.
         version = status.st_ino if root.shared_files.is_shared(program) else status.st_ctime_ns
         return root.program_copies.ensure_copy(
-            content.fileno(),
+            stream.fileno(),
             path=b"/memfd" if program.is_descriptor else program.path,
             interpreter=interpreter._replace(path=interpreter_file.host_path),
             version=version,

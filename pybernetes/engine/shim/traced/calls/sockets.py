@@ -10,7 +10,8 @@ kernel's result. It returns the result that the program sees, or None to repeat 
 
 A program names a *given* address, and the kernel gets a *real* one. Calls that return an address
 translate it back. This file knows where each call keeps its address; `ip_addresses.py` and
-`unix_addresses.py` translate. Here, a place in the thread's memory is called a pointer.
+`unix_addresses.py` translate.
+
 Source: bind(2), sendmsg(2), sendmmsg(2), recvmsg(2), unix(7).
 """
 
@@ -71,8 +72,8 @@ class SocketCalls:
     """The handlers of one tracer."""
 
     def __init__(self, root: Root, spec: Spec) -> None:
-        self._ip = IpAddresses(spec)
-        self._unix = UnixAddresses(root)
+        self._ip_addresses = IpAddresses(spec)
+        self._unix_addresses = UnixAddresses(root)
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers by the names of their calls."""
@@ -83,8 +84,8 @@ class SocketCalls:
             "sendmsg": partial(self._send_messages, is_batch=False),
             "sendmmsg": partial(self._send_messages, is_batch=True),
             "getsockname": partial(self._receive_address, address_index=1, is_peer=False),
-            "getpeername": partial(self._receive_address, address_index=1),
-            "recvfrom": partial(self._receive_address, address_index=4),
+            "getpeername": partial(self._receive_address, address_index=1, is_peer=True),
+            "recvfrom": partial(self._receive_address, address_index=4, is_peer=True),
             "recvmsg": partial(self._receive_messages, is_batch=False),
             "recvmmsg": partial(self._receive_messages, is_batch=True),
             "getsockopt": _get_peer_credentials,
@@ -94,14 +95,16 @@ class SocketCalls:
         given = _read_address(thread, pointer=thread.arguments[1], size=thread.arguments[2])
         family = sockaddr.family(given)
         if family == AF_UNIX:
-            return _replace_address(given, self._unix.prepare_bind(thread, given), address_index=1)
+            real = self._unix_addresses.prepare_bind(thread, given)
+            return _replace_address(given, real, address_index=1)
         if family in sockaddr.IP_FAMILIES:
-            return self._ip.bind(thread, given)
+            return self._ip_addresses.bind(thread, given)
         return None
 
     def _connect(self, thread: Thread) -> Action:
         given = _read_address(thread, pointer=thread.arguments[1], size=thread.arguments[2])
-        if thread.repetitions == 0 and (source := self._ip.source_for(given)):
+        is_first_attempt = thread.repetitions == 0
+        if is_first_attempt and (source := self._ip_addresses.source_for(given)):
             # Programs learn their own IP from a connected socket. So bind that IP first, and then
             # repeat the call whatever the result: the socket may be bound already.
             return Rewrite(
@@ -130,9 +133,7 @@ class SocketCalls:
             return Rewrite({1: real_header})
 
         def report_one_message(result: int) -> int:
-            """Turn sendmsg's byte count into sendmmsg's result: store it, and report one
-            message.
-            """
+            """Store sendmsg's byte count in the batch, and report one sent message."""
             if result < 0:
                 return result
             thread.write(thread.arguments[1] + MSGHDR.size, LENGTH.pack(result))
@@ -167,14 +168,12 @@ class SocketCalls:
         """Return the real address to connect or send to, in place of the given one."""
         family = sockaddr.family(given)
         if family == AF_UNIX:
-            return self._unix.prepare_destination(thread, given)
+            return self._unix_addresses.prepare_destination(thread, given)
         if family in sockaddr.IP_FAMILIES:
-            return self._ip.prepare_destination(thread, given)
+            return self._ip_addresses.prepare_destination(thread, given)
         return given
 
-    def _receive_address(
-        self, thread: Thread, *, address_index: int, is_peer: bool = True
-    ) -> Action:
+    def _receive_address(self, thread: Thread, *, address_index: int, is_peer: bool) -> Action:
         """Let a call that returns an address run, and then translate the address back."""
         pointer = thread.arguments[address_index]
         size_pointer = thread.arguments[address_index + 1]
@@ -187,7 +186,7 @@ class SocketCalls:
                 self._patch_address(thread, pointer, size_pointer, capacity, is_peer=is_peer)
             return result
 
-        return Rewrite({}, patch_result)
+        return Rewrite({}, on_return=patch_result)
 
     def _receive_messages(self, thread: Thread, *, is_batch: bool) -> Action:
         """Handle recvmsg and recvmmsg: translate the senders' addresses and credentials back."""
@@ -213,7 +212,7 @@ class SocketCalls:
                     _patch_control_messages(thread, header_pointer)
             return result
 
-        return Rewrite({}, patch_messages)
+        return Rewrite({}, on_return=patch_messages)
 
     def _patch_address(
         self, thread: Thread, pointer: int, size_pointer: int, capacity: int, *, is_peer: bool
@@ -223,9 +222,9 @@ class SocketCalls:
         real = thread.read(pointer, min(size, capacity))
         family = sockaddr.family(real)
         if family == AF_UNIX:
-            address = self._unix.translate_back(real)
+            address = self._unix_addresses.translate_back(real)
         elif family in sockaddr.IP_FAMILIES and size <= capacity:
-            address = self._ip.translate_back(thread, real, is_peer=is_peer)
+            address = self._ip_addresses.translate_back(thread, real, is_peer=is_peer)
         else:
             return
         if address != real:
@@ -287,7 +286,7 @@ def _get_peer_credentials(thread: Thread) -> Action:
             _patch_peer_credentials(thread, pointer=thread.arguments[3])
         return result
 
-    return Rewrite({}, patch_result)
+    return Rewrite({}, on_return=patch_result)
 
 
 def _patch_peer_credentials(thread: Thread, pointer: int) -> None:

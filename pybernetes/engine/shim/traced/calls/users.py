@@ -72,11 +72,13 @@ def _set_real_and_effective(kind: _IdKind, thread: Thread) -> Action:
     """Handle setreuid or setregid."""
     real, effective = map(as_unsigned, thread.arguments[:2])
     old = kind.ids_of(thread.credentials)
-    _require_allowed(kind, thread, real, unprivileged=(old.real, old.effective))
-    _require_allowed(kind, thread, effective, unprivileged=old.held)
+    _require_allowed(kind, thread, real, unprivileged_ids=(old.real, old.effective))
+    _require_allowed(kind, thread, effective, unprivileged_ids=old.held)
     # The saved ID follows the effective one, unless the thread only switches to its real ID.
     saved = NO_ID
-    if real != NO_ID or effective not in (NO_ID, old.real):
+    sets_real_id = real != NO_ID
+    sets_other_effective_id = effective not in (NO_ID, old.real)
+    if sets_real_id or sets_other_effective_id:
         saved = old.effective if effective == NO_ID else effective
     _change_ids(kind, thread, real=real, effective=effective, saved=saved)
     return 0
@@ -87,16 +89,16 @@ def _set_held_ids(kind: _IdKind, thread: Thread) -> Action:
     real, effective, saved = map(as_unsigned, thread.arguments[:3])
     old = kind.ids_of(thread.credentials)
     for new_id in (real, effective, saved):
-        _require_allowed(kind, thread, new_id, unprivileged=old.held)
+        _require_allowed(kind, thread, new_id, unprivileged_ids=old.held)
     _change_ids(kind, thread, real=real, effective=effective, saved=saved)
     return 0
 
 
 def _require_allowed(
-    kind: _IdKind, thread: Thread, new_id: int, *, unprivileged: tuple[int, ...]
+    kind: _IdKind, thread: Thread, new_id: int, *, unprivileged_ids: tuple[int, ...]
 ) -> None:
-    """Raise OSError unless a thread may take an ID. Those in `unprivileged` need no capability."""
-    if new_id == NO_ID or new_id in unprivileged:
+    """Raise OSError unless a thread may take an ID."""
+    if new_id == NO_ID or new_id in unprivileged_ids:
         return
     if not thread.credentials.has(kind.capability):
         raise failure(errno.EPERM)
