@@ -7,7 +7,7 @@ source"), the random `info` from which its own key was derived, and the cipherte
 Only `prepare_writing` and `prepare_reading` call the plugin. `seal` and `open` then do no I/O.
 Their `path` is the object's storage key, which is authenticated along with the value.
 
-SeedKey: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt/envelope/kmsv2, and
 encrypt/aes/aes_extended_nonce.go.
 """
 
