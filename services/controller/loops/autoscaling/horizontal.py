@@ -14,6 +14,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.machinery import errors
+from pybernetes.machinery.releases import Release
 
 from ...config import Config
 from ...core.actions import Action
@@ -106,6 +107,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
     """
     observer = HpaObserver(context, config)
     hpas = observer.hpas
+    release = config.release
     needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
     events = EventRecorder(context.client, component=NAME, clock=context.clock, ids=context.ids)
     context.tasks.create_task(events.run(), name=f"events-{NAME}")
@@ -131,7 +133,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
         target_key = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
         for hpa in hpas.by_index("target", target_key):
-            if old is None or _is_outside_limits(hpa, replicas, config):
+            if old is None or _is_outside_limits(hpa, replicas, release):
                 controller.queue.add(key_of(hpa))
 
     hpas.add_handler(on_spec_change(controller.queue.add))
@@ -140,9 +142,9 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
     return controller
 
 
-def _is_outside_limits(hpa: HorizontalPodAutoscaler, replicas: int, config: Config) -> bool:
+def _is_outside_limits(hpa: HorizontalPodAutoscaler, replicas: int, release: Release) -> bool:
     # An HPA ignores its metrics only for a target with zero replicas, or one outside its limits.
-    return replicas != 0 and not horizontal.uses_metrics(hpa, replicas, config.release)
+    return replicas != 0 and not horizontal.uses_metrics(hpa, replicas, release)
 
 
 def _settings_from(config: Config) -> horizontal.Settings:
