@@ -57,10 +57,10 @@ class Clusters:
 
     def __init__(self, directory: Path, kubernetes_version: str = "") -> None:
         self._directory = directory
-        self._version = kubernetes_version
+        self._default_version = kubernetes_version
         self._background = Background()
         self._clusters: list[Cluster] = []
-        self._numbers = count(1)
+        self._directory_numbers = count(1)
 
     def __call__(
         self,
@@ -98,21 +98,22 @@ class Clusters:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
         _require_choice("runtime", runtime, RUNTIMES)
         _require_choice("images", images, IMAGES)
-        for name, size, parse in (
+        for name, size, parse_size in (
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
         ):
             with checking(name, str(size)):  # adds the name and the value to a ValueError
-                if parse(str(size)) and not nodes:  # a size is set, but no real node would have it
+                is_size_set = bool(parse_size(str(size)))
+                if is_size_set and not nodes:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
-        selection = controllers if isinstance(controllers, str) else ",".join(controllers)
+        controller_list = controllers if isinstance(controllers, str) else ",".join(controllers)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
         requested = ClusterSpec(
             self._directory,
             nodes=nodes,
             node_cpu=str(node_cpu),
             node_memory=str(node_memory),
-            controllers=selection,
+            controllers=controller_list,
             runtime=runtime,
             images=images,
             scheduler_config=str(scheduler_config or ""),
@@ -130,7 +131,7 @@ class Clusters:
     def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
         """Return the version and the feature gates as a spec has them. Raises ValueError."""
         with checking("kubernetes_version", version):
-            name = releases.parse(str(version or self._version)).name
+            name = releases.parse(str(version or self._default_version)).name
         with checking("feature_gates", gates):
             if isinstance(gates, Mapping):
                 gates = ",".join(f"{gate}={str(value).lower()}" for gate, value in gates.items())
@@ -149,12 +150,12 @@ class Clusters:
             snapshot = snapshot.archive
         _require_linux("a copy of a cluster of separate processes")
         data_dir = self._next_directory()
-        target = f"--data-dir={data_dir}"
-        flags = (target, f"--owner={os.getpid()}", f"--context={CONTEXT}")
+        cluster_flag = f"--data-dir={data_dir}"
+        flags = (cluster_flag, f"--owner={os.getpid()}", f"--context={CONTEXT}")
         try:
             faults.run("up", f"--from={os.fspath(snapshot)}", *flags, meanwhile=_import_client)
         except ClusterError:
-            faults.run("down", target)  # `up` leaves a copy running whose pods are not Ready
+            faults.run("down", cluster_flag)  # `up` leaves a copy running whose pods are not Ready
             raise
         spec = load(data_dir)
         assert spec is not None  # created by `up`
@@ -217,7 +218,7 @@ class Clusters:
         if runtime != "fake" or rootless_network != HOST:
             _require_linux("a cluster with real pods")
         data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
-        target = f"--name={keep}" if keep else f"--data-dir={data_dir}"
+        cluster_flag = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         flags = [] if keep else [f"--owner={os.getpid()}"]
         is_new = not (data_dir / "cluster.json").exists()
         if is_new:
@@ -245,7 +246,9 @@ class Clusters:
         with reserved_port() as port:  # the default port is left to the user's own cluster
             if is_new:
                 flags.append(f"--api-port={port}")
-            faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client)
+            faults.run(
+                "up", cluster_flag, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client
+            )
         spec = load(data_dir)
         assert spec is not None  # created by `up`
         end = None if keep else partial(asyncio.to_thread, _stop, spec)
@@ -272,7 +275,7 @@ class Clusters:
                 stack.callback(cluster.close)
 
     def _next_directory(self) -> Path:
-        return self._directory / f"cluster-{next(self._numbers)}"
+        return self._directory / f"cluster-{next(self._directory_numbers)}"
 
     def _add(self, kubeconfig: Path, directory: Path, **options: Any) -> "Cluster":
         """Wrap a running cluster in a `Cluster`, and remember it for `close`.

@@ -30,7 +30,7 @@ from pybernetes.testbed.operator import Command
 from .access import Access
 from .namespace import Namespace
 
-Function = Callable[[Any], object]
+ScenarioFunction = Callable[[Any], object]
 """A scenario: a function, or a generator function, of a `Pyb`."""
 
 END = Step("the end of the scenario", "next(steps, None)")
@@ -39,7 +39,7 @@ END = Step("the end of the scenario", "next(steps, None)")
 
 async def explore(
     self: Namespace[Any],
-    scenario: Function,
+    scenario: ScenarioFunction,
     command: Command,
     *,
     deploy: str | PathLike[str] | None = None,
@@ -101,7 +101,7 @@ async def explore(
 
 
 async def _run_exploration(
-    namespace: Namespace[Any], function: Function, command: Command, options: Options
+    namespace: Namespace[Any], function: ScenarioFunction, command: Command, options: Options
 ) -> Report:
     from pybernetes.testbed.explore import engine  # slow to import
 
@@ -111,7 +111,7 @@ async def _run_exploration(
     if any(started.operator.is_running for started in namespace.cluster.operators):
         raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
     snapshot = await namespace.cluster.snapshot_in(namespace.name, verb="explore")
-    scenario = _scenario(namespace.cluster, function)
+    scenario = _wrap_scenario(namespace.cluster, function)
     try:
         return await engine.explore(scenario, command, options, snapshot, replay=replay)
     except ExploreError as error:
@@ -120,7 +120,7 @@ async def _run_exploration(
         raise AssertionError(str(error)) from None
 
 
-def _scenario(cluster: Any, function: Function) -> Scenario:
+def _wrap_scenario(cluster: Any, function: ScenarioFunction) -> Scenario:
     """Wrap the user's function as a `Scenario`. A function that does not yield is one step."""
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if is_async or not callable(function):
@@ -132,7 +132,7 @@ def _scenario(cluster: Any, function: Function) -> Scenario:
 
 
 async def _run_steps(
-    parent: Any, scenario: Function, last: Step, target: Target
+    parent: Any, scenario: ScenarioFunction, last_step: Step, target: Target
 ) -> AsyncGenerator[Step, None]:
     """Run a scenario in `target`, a copy of the cluster `parent`; yield each finished step.
 
@@ -149,17 +149,17 @@ async def _run_steps(
             for name in result:
                 line = result.gi_frame.f_lineno if result.gi_frame else 0
                 yield Step(str(name or f"up to line {line}"), "next(steps)")
-        yield last
+        yield last_step
 
     # A `Cluster` accepts calls only while its `life` task runs.
     is_over = asyncio.Event()
 
-    async def live() -> None:
+    async def wait_until_over() -> None:
         await is_over.wait()
 
     with temporary_directory(parent=parent.directory) as directory:
         spec = target.spec
-        life = asyncio.ensure_future(live())
+        life = asyncio.ensure_future(wait_until_over())
         # The scenario needs a `Cluster` for the copy. Importing that class would be circular.
         cluster = type(parent)(spec.kubeconfig, directory, parent._background, spec=spec, life=life)
         # This connection waits longer than a webhook may take.
@@ -170,19 +170,19 @@ async def _run_steps(
         thread = ThreadPoolExecutor(1, "scenario")
         try:
             while True:
-                step = asyncio.wrap_future(thread.submit(next, steps, None))
-                # The result is None once the scenario has no more steps.
-                # `wait` does not raise the step's error, which may be a BaseException, as pytest's
-                # are.
+                next_step = asyncio.wrap_future(thread.submit(next, steps, None))
+                # Unlike `await`, `wait` does not raise the step's error, which may be a
+                # BaseException, as pytest's are.
                 try:
-                    await asyncio.wait((step,))
+                    await asyncio.wait((next_step,))
                 finally:
-                    step.cancel()
-                if (error := step.exception()) is not None:
+                    next_step.cancel()
+                if (error := next_step.exception()) is not None:
                     raise ExploreError(_describe_failure(error, scenario)) from error
-                if (result := step.result()) is None:
+                step = next_step.result()
+                if step is None:  # the scenario has no more steps
                     return
-                yield result
+                yield step
         finally:
             is_over.set()  # ends a call in progress; later ones raise ClusterError
             thread.shutdown(wait=False)

@@ -4,9 +4,7 @@
 `pyb.operator` starts reaches the API server through a proxy, which logs each request and injects
 the faults. These classes give a test blocking access to that proxy's state.
 
-A `Fault` describes what to inject. A `SetFault` is the proxy's record of one, with its counters,
-and `ActiveFault` is the test's handle on that record. Likewise, `core.Faults` is the proxy's
-collection of faults, and the class `Faults` here is the test's interface to it.
+`ActiveFault` is the test's handle on one `Injection`, and `Faults` on the proxy's `core.Faults`.
 """
 
 import asyncio
@@ -17,7 +15,7 @@ from weakref import WeakKeyDictionary
 from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Json
 from pybernetes.testbed.core import faults as core
-from pybernetes.testbed.core.faults import ANY, Fault, SetFault
+from pybernetes.testbed.core.faults import ANY, Fault, Injection
 from pybernetes.testbed.core.requests import SUBRESOURCES, Request, RequestLog
 
 from .access import Access
@@ -27,7 +25,7 @@ R = TypeVar("R")
 
 WAIT_S = 30.0
 
-_shared: WeakKeyDictionary[object, tuple[core.Faults, RequestLog]] = WeakKeyDictionary()
+_STATE_BY_NAMESPACE: WeakKeyDictionary[object, tuple[core.Faults, RequestLog]] = WeakKeyDictionary()
 
 
 def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
@@ -35,7 +33,7 @@ def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
 
     Use them only on the event loop of the proxies.
     """
-    return _shared.setdefault(namespace, (core.Faults(), RequestLog()))
+    return _STATE_BY_NAMESPACE.setdefault(namespace, (core.Faults(), RequestLog()))
 
 
 class _Cluster(Protocol):
@@ -66,21 +64,21 @@ class _View:
 
         return self._cluster.run(call())
 
-    async def _target(self, resource: str, *, may_come_later: bool) -> str:
+    async def _canonical_resource(self, resource: str, *, allow_unknown: bool) -> str:
         """Turn a name that kubectl accepts into `PLURAL.GROUP[/SUBRESOURCE]`, as in the log.
 
-        Raises LookupError for an unknown name. With `may_come_later`, a name that has a group is
+        Raises LookupError for an unknown name. With `allow_unknown`, a name that has a group is
         accepted anyway, because the operator may install its CRD.
         """
         if resource == ANY or any(request.target == resource for request in self._log.requests):
             return resource
         name, slash, subresource = resource.partition("/")
-        if slash and subresource not in SUBRESOURCES and not may_come_later:
+        if slash and subresource not in SUBRESOURCES and not allow_unknown:
             raise LookupError(f'{resource}: no subresource "{subresource}" is known')
         try:
             resolved = await (await self._cluster.access()).resource(name)
         except LookupError:
-            if may_come_later and "." in name:
+            if allow_unknown and "." in name:
                 return resource
             raise
         return qualified(resolved.group, resolved.plural) + slash + subresource
@@ -89,14 +87,14 @@ class _View:
 class ActiveFault(_View):
     """A fault that has been set. As a context manager, it is removed on exit."""
 
-    def __init__(self, namespace: _Namespace, state: SetFault) -> None:
+    def __init__(self, namespace: _Namespace, injection: Injection) -> None:
         super().__init__(namespace)
-        self._state = state
+        self._injection = injection
 
     @property
     def hits(self) -> int:
         """How many requests, watches or watch events the fault has hit."""
-        return self._state.hits
+        return self._injection.hits
 
     def wait(self, timeout_s: float = WAIT_S) -> None:
         """Wait until the fault has fired. Raises AssertionError."""
@@ -108,11 +106,11 @@ class ActiveFault(_View):
         self._faults.listeners.append(changed.set)
         try:
             async with asyncio.timeout(timeout_s):
-                while not self._state.hits:
+                while not self._injection.hits:
                     changed.clear()
                     await changed.wait()
         except TimeoutError:
-            problem = self._state.why_not_fired(self._log.requests)
+            problem = self._injection.why_not_fired(self._log.requests)
             raise AssertionError(f"after {timeout_s:g} s: {problem}") from None
         finally:
             self._faults.listeners.remove(changed.set)
@@ -124,28 +122,27 @@ class ActiveFault(_View):
         """
         __tracebackhide__ = True
         self.discard()
-        state = self._state
+        injection = self._injection
         requests = self._log.requests
-        # `picked` also counts requests that the fault has selected, but not yet affected.
-        if not state.hits and not state.picked:
-            raise AssertionError(self._on_loop(lambda: state.why_not_fired(requests)))
+        if injection.was_never_used:
+            raise AssertionError(self._on_loop(lambda: injection.why_not_fired(requests)))
 
     def discard(self) -> None:
         """Like `remove`, for a fault that need not have fired."""
-        self._on_loop(lambda: self._faults.remove(self._state))
+        self._on_loop(lambda: self._faults.remove(self._injection))
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         __tracebackhide__ = True
-        if error_type is None and not self._state.is_removed:
+        if error_type is None and not self._injection.is_removed:
             self.remove()
         else:
             self.discard()
 
     def __repr__(self) -> str:
-        return str(self._state.fault)
+        return str(self._injection.fault)
 
 
 class Faults(_View):
@@ -169,7 +166,9 @@ class Faults(_View):
     ) -> ActiveFault:
         """Refuse a request with an HTTP status; it does not reach the API server."""
         __tracebackhide__ = True
-        return self._set("fail", verb, resource, name, namespace, occurrence, times, code=code)
+        return self._add_fault(
+            "fail", verb, resource, name, namespace, occurrence, times, code=code
+        )
 
     def lose_response(
         self,
@@ -183,7 +182,7 @@ class Faults(_View):
     ) -> ActiveFault:
         """Let a request take effect, then cut the operator off without a response."""
         __tracebackhide__ = True
-        return self._set("lose_response", verb, resource, name, namespace, occurrence, times)
+        return self._add_fault("lose_response", verb, resource, name, namespace, occurrence, times)
 
     def delay(
         self,
@@ -198,7 +197,7 @@ class Faults(_View):
     ) -> ActiveFault:
         """Hold a request back for `seconds`, or else until the fault is removed."""
         __tracebackhide__ = True
-        return self._set(
+        return self._add_fault(
             "delay", verb, resource, name, namespace, occurrence, times, seconds=seconds
         )
 
@@ -207,31 +206,31 @@ class Faults(_View):
     ) -> ActiveFault:
         """Kill the operator when it sends a request, which does not reach the API server."""
         __tracebackhide__ = True
-        return self._set("kill_before", verb, resource, name, namespace, occurrence)
+        return self._add_fault("kill_before", verb, resource, name, namespace, occurrence)
 
     def kill_after(
         self, verb: str, resource: str, *, name: str = "", namespace: str = "", occurrence: int = 1
     ) -> ActiveFault:
         """Kill the operator after a request has taken effect, before it gets the response."""
         __tracebackhide__ = True
-        return self._set("kill_after", verb, resource, name, namespace, occurrence)
+        return self._add_fault("kill_after", verb, resource, name, namespace, occurrence)
 
     def delay_watch(
         self, resource: str, *, namespace: str = "", seconds: float | None = None
     ) -> ActiveFault:
         """Deliver each watch event `seconds` late, or else when the fault is removed."""
         __tracebackhide__ = True
-        return self._set("delay_watch", ANY, resource, namespace=namespace, seconds=seconds)
+        return self._add_fault("delay_watch", ANY, resource, namespace=namespace, seconds=seconds)
 
     def end_watch(self, resource: str, *, namespace: str = "") -> ActiveFault:
         """End the open watches of a resource; if there is none, the next one."""
         __tracebackhide__ = True
-        return self._set("end_watch", ANY, resource, namespace=namespace)
+        return self._add_fault("end_watch", ANY, resource, namespace=namespace)
 
     def expire_watch(self, resource: str, *, namespace: str = "") -> ActiveFault:
         """Like `end_watch`, with the error 410 Expired, after which a client must list again."""
         __tracebackhide__ = True
-        return self._set("expire_watch", ANY, resource, namespace=namespace)
+        return self._add_fault("expire_watch", ANY, resource, namespace=namespace)
 
     def stale_list(
         self, resource: str, *, namespace: str = "", seconds: float | None = None
@@ -241,9 +240,9 @@ class Faults(_View):
         The watch then catches up after `seconds`, or else when the fault is removed.
         """
         __tracebackhide__ = True
-        return self._set("stale_list", ANY, resource, namespace=namespace, seconds=seconds)
+        return self._add_fault("stale_list", ANY, resource, namespace=namespace, seconds=seconds)
 
-    def _set(
+    def _add_fault(
         self, action: core.Action, verb: str, resource: str, *arguments: Any, **options: Any
     ) -> ActiveFault:
         """Add a fault.
@@ -252,8 +251,8 @@ class Faults(_View):
         """
         __tracebackhide__ = True
 
-        async def add() -> SetFault:
-            target = await self._target(resource, may_come_later=True)
+        async def add() -> Injection:
+            target = await self._canonical_resource(resource, allow_unknown=True)
             fault = Fault(action, verb, target, *arguments, **options)
             revision = 0
             if action == "stale_list":  # any list tells the cluster's current revision
@@ -267,7 +266,7 @@ class Faults(_View):
     def clear(self) -> None:
         """Remove all faults. Raises AssertionError if one of them never fired."""
         __tracebackhide__ = True
-        if not self._faults.all:  # the test may have stopped its cluster
+        if not self._faults.injections:  # the test may have stopped its cluster
             return
         if problems := self._on_loop(lambda: self._faults.clear(self._log.requests)):
             raise AssertionError("\n".join(problems))
@@ -277,8 +276,7 @@ class Requests(_View):
     """The requests of the operators that `pyb.operator` runs, as an iterable of `Request`."""
 
     def _check_owner(self) -> None:
-        """Raise ValueError if all operators were started by another `pyb`, such as a module's
-        fixture.
+        """Raise ValueError if another `pyb`, such as a module's, has started all operators.
 
         Their requests are logged there, so this log would be misleadingly empty.
         """
@@ -292,7 +290,7 @@ class Requests(_View):
     ) -> list[Request]:
         """Return the requests that a fault with these arguments would select."""
         __tracebackhide__ = True
-        target = self._cluster.run(self._target(resource, may_come_later=False))
+        target = self._cluster.run(self._canonical_resource(resource, allow_unknown=False))
         if problem := core.selector_problem(verb, target):
             raise ValueError(problem)
         return [request for request in self if core.matches(request, verb, target, name, namespace)]

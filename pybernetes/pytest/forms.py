@@ -27,7 +27,7 @@ Word = str | float | os.PathLike[str]
 """One argument of a command line."""
 Selector = str | Mapping[str, Any] | LabelSelector
 
-_FREE_NAMES = ("rbac.authorization.k8s.io", "certificates.k8s.io")
+_GROUPS_WITH_FREE_NAMES = ("rbac.authorization.k8s.io", "certificates.k8s.io")
 """The API groups whose objects may have names that look like a flag or a selector."""
 # Two mistakes that are also valid label selectors, and would silently select nothing: a field
 # selector such as `status.phase=Running`, and an object such as `deploy/web`.
@@ -56,7 +56,7 @@ def kind_of(kind: Any) -> Resource | str:
     return kind
 
 
-def target(kind: Any, name: Any) -> tuple[Any, Any]:
+def kind_and_name(kind: Any, name: Any) -> tuple[Any, Any]:
     """Return the kind and name of an object, which may both be in `kind`: `deploy/web`."""
     is_file = isinstance(kind, str) and kind.endswith(SUFFIXES) and not name
     if is_file or kind == "-f" or isinstance(kind, os.PathLike):
@@ -71,7 +71,7 @@ def target(kind: Any, name: Any) -> tuple[Any, Any]:
 def name_of(resource: Resource, name: Any) -> str:
     """Return `name` if it names one object, and does not look like a flag, selector or wildcard."""
     # No name has a slash. Most also have no leading "-", and no "=", ",", "*" or whitespace.
-    pattern = r"[^/]+" if resource.group in _FREE_NAMES else r"(?!-)[^/=,*\s]+"
+    pattern = r"[^/]+" if resource.group in _GROUPS_WITH_FREE_NAMES else r"(?!-)[^/=,*\s]+"
     if not isinstance(name, str) or not re.fullmatch(pattern, name):
         several = f'for several, loop over pyb.list("{resource.plural}", "app=web")'
         raise invalid("name", name, f'must name one {resource.kind}, such as "web"; {several}')
@@ -113,7 +113,7 @@ def _is_word(value: object) -> bool:
     return isinstance(value, str | int | float | os.PathLike) and not isinstance(value, bool)
 
 
-def words(method: str, arguments: Sequence[Word], stdin: object) -> list[str]:
+def words_of(method: str, arguments: Sequence[Word], stdin: object) -> list[str]:
     """Return a command's arguments as strings. `method` is the caller's name, for errors.
 
     Raises ValueError also if `stdin` is not text.
@@ -141,7 +141,7 @@ def command_of(arguments: Sequence[Word], stdin: object) -> list[str]:
     """Return the command of `exec`, which may follow `--`."""
     if arguments[:1] == ("--",):
         arguments = arguments[1:]
-    command = words("exec", arguments, stdin)
+    command = words_of("exec", arguments, stdin)
     if not command or command[0].startswith("-"):
         advice = 'must start with a program, as in exec("web", "ls", "-l", container="main")'
         raise invalid("exec", command, advice)

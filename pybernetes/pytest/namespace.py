@@ -81,7 +81,7 @@ class Namespace(Generic[C]):
         """The resourceVersion at which the namespace was created for the test; otherwise 0."""
         self.created: list[teardown.ObjectRef] = []
         """The objects that the test created outside the namespace, which are deleted with it."""
-        self._listeners = ExitStack()
+        self._port_forwards = ExitStack()
         """The local ports that `address` has forwarded into a cluster in Docker."""
 
     async def apply(
@@ -112,7 +112,7 @@ class Namespace(Generic[C]):
         if not name and not subresource:  # server-side apply does not support generateName
             return await client.create_raw(resource, tree, namespace)
         is_external = namespace != self.name and not subresource
-        if is_external and not await self._exists(resource, name, namespace):
+        if is_external and not await self._exists_after_pending_deletion(resource, name, namespace):
             self.created.append(teardown.ObjectRef(resource, name, namespace))
         stored = await client.patch_raw(
             resource,
@@ -129,7 +129,9 @@ class Namespace(Generic[C]):
             access.forget_resources()  # the cached discovery data lacks the new kind
         return stored
 
-    async def _exists(self, resource: Resource, name: str, namespace: str) -> bool:
+    async def _exists_after_pending_deletion(
+        self, resource: Resource, name: str, namespace: str
+    ) -> bool:
         """Return whether an object exists, after waiting for a terminating one to be deleted."""
         client = (await self.cluster.access()).client
         with suppress(errors.NotFound):
@@ -158,7 +160,9 @@ class Namespace(Generic[C]):
         text = forms.selector_of(selector)
         client = (await self.cluster.access()).client
         kinds = map(str.strip, kind.split(",")) if isinstance(kind, str) else [kind]
-        resources = [resource for name in kinds for resource in await self._resources(name)]
+        resources = [
+            resource for one_kind in kinds for resource in await self._resources_of(one_kind)
+        ]
         return [
             _as_kind(kind, obj)
             for resource in dict.fromkeys(resources)
@@ -167,7 +171,7 @@ class Namespace(Generic[C]):
             )
         ]
 
-    async def _resources(self, kind: Any) -> Sequence[Resource]:
+    async def _resources_of(self, kind: Any) -> Sequence[Resource]:
         """Return the resource of a kind, or those of a category such as `all`."""
         try:
             resource, _ = await self._resolve_kind(kind)
@@ -238,7 +242,7 @@ class Namespace(Generic[C]):
             description=goal.description,
             timeout_s=forms.seconds(timeout_s),
             diagnose=partial(self._diagnose, resource, name),
-            instead=goal.instead,  # describes the actual state after a timeout
+            describe_actual=goal.describe_actual,
         )
         return _as_kind(kind, obj)
 
@@ -307,8 +311,8 @@ class Namespace(Generic[C]):
 
         Skips the test if kubectl is not installed. Raises CommandError on a non-zero exit code.
         """
-        return await self._run(
-            "kubectl", forms.words("kubectl", arguments, stdin), stdin, KUBECTL_S
+        return await self._run_program(
+            "kubectl", forms.words_of("kubectl", arguments, stdin), stdin, KUBECTL_S
         )
 
     async def helm(self, *arguments: forms.Word, stdin: str = "") -> str:
@@ -317,28 +321,28 @@ class Namespace(Generic[C]):
         What it installs outside the namespace, such as CRDs, is deleted after the test. Skips the
         test if helm is not installed. Raises CommandError on a non-zero exit code.
         """
-        words = forms.words("helm", arguments, stdin)
+        words = forms.words_of("helm", arguments, stdin)
         if helm.CREATING.isdisjoint(words):  # not a command that creates objects, like `install`
-            return await self._run("helm", words, stdin, HELM_S)
+            return await self._run_program("helm", words, stdin, HELM_S)
         client = (await self.cluster.access()).client
         namespace = helm.namespace_in(words) or self.name
         # This waits for the release's namespace if an earlier test has left it terminating.
-        await self._exists(teardown.NAMESPACES, namespace, "")
+        await self._exists_after_pending_deletion(teardown.NAMESPACES, namespace, "")
         # Compare all objects before and after, to find what the release adds outside this
         # namespace.
         before = await helm.inventory(client)
         try:
-            return await self._run("helm", words, stdin, HELM_S)
+            return await self._run_program("helm", words, stdin, HELM_S)
         finally:
             for uid, (resource, metadata) in (await helm.inventory(client)).items():
-                its_namespace = metadata.get("namespace", "")
-                is_new_outside = uid not in before and its_namespace != self.name
+                object_namespace = metadata.get("namespace", "")
+                is_new_outside = uid not in before and object_namespace != self.name
                 if is_new_outside and helm.is_of_release(metadata, namespace):
                     self.created.append(
-                        teardown.ObjectRef(resource, metadata["name"], its_namespace)
+                        teardown.ObjectRef(resource, metadata["name"], object_namespace)
                     )
 
-    async def _run(
+    async def _run_program(
         self, program: str, arguments: Sequence[str], stdin: str, timeout_s: float
     ) -> str:
         if shutil.which(program) is None:
@@ -385,7 +389,7 @@ class Namespace(Generic[C]):
             await self.cluster.settled(WAIT_S)  # wait until the proxy has the endpoints
         if container:
             forwarding = in_docker.forwarding(container, spec["clusterIP"], ports[0]["port"])
-            return self._listeners.enter_context(forwarding)
+            return self._port_forwards.enter_context(forwarding)
         return await service_address.on_host(
             self.cluster.spec, spec["clusterIP"], ports[0], endpoints
         )
@@ -417,7 +421,7 @@ class Namespace(Generic[C]):
 
         The operators first get to finalize their objects; remaining finalizers are removed.
         """
-        await asyncio.to_thread(self._listeners.close)
+        await asyncio.to_thread(self._port_forwards.close)
         await teardown.close(self, keep_objects=keep_objects)
 
     async def pod_name(self, pod: str) -> str:
@@ -430,7 +434,7 @@ class Namespace(Generic[C]):
             raise forms.invalid("pod", pod, 'must be a pod or select pods, as "deploy/web" does')
         if not (pods := await self.list("pods", selector)):
             raise LookupError(f"{pod} has no pods; pyb.settle() waits for their creation")
-        return str(max(pods, key=_health)["metadata"]["name"])
+        return str(max(pods, key=_health_rank)["metadata"]["name"])
 
     async def _plain_name(self, plural: str, reference: str) -> str:
         """Return the name in `web` or `svc/web`, which must be of this resource."""
@@ -451,7 +455,7 @@ class Namespace(Generic[C]):
 
     async def _resolve_object(self, kind: Any, name: Any) -> tuple[Resource, str, ObjectsClient]:
         """Return the resource and name that a user's arguments mean, and the client to use."""
-        kind, name = forms.target(kind, name)
+        kind, name = forms.kind_and_name(kind, name)
         resource, client = await self._resolve_kind(kind)
         return resource, forms.name_of(resource, name), client
 
@@ -466,7 +470,7 @@ class Namespace(Generic[C]):
         return (namespace or self.name) if resource.namespaced else ""
 
 
-def _health(pod: Json) -> tuple[bool, ...]:
+def _health_rank(pod: Json) -> tuple[bool, ...]:
     """Return a sort key by which a healthier pod is greater."""
     is_ready = waiting.predicate_for("Ready")(pod)
     phase = pod["status"].get("phase")

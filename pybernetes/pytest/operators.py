@@ -3,7 +3,7 @@
 pyb.py turns the function `operator` into a method, which is why its first parameter is `self`.
 
 Three objects stand for one operator. `testbed.Operator` controls its process. `StartedOperator`
-pairs that with `held`, an exit stack that the test's teardown closes. `Operator` and
+pairs that with an exit stack that the test's teardown closes. `Operator` and
 `AsyncOperator` are the handles that a test gets. They run their coroutines on a background thread,
 through `cluster.run` or `cluster.arun`.
 """
@@ -49,9 +49,7 @@ class _Handle:
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Messages about the parts of the project's files that `deploy` skips, or that have no
-        effect.
-        """
+        """Messages about what `deploy` skips in the project's files, or what has no effect."""
         return tuple(self._operator.notes)
 
     @property
@@ -172,7 +170,7 @@ async def operator(
     started = await _prepare(self, command, settings, quiet_s)
     # Registered before the start, so that the report and the teardown also see a failed one.
     cluster.operators.append(started)
-    started.held.callback(cluster.operators.remove, started)
+    started.exit_stack.callback(cluster.operators.remove, started)
     handle = Operator(self, started)
     try:
         await handle._restart(timeout_s)
@@ -189,7 +187,7 @@ async def _prepare(
     from pybernetes.testbed.launch import launch
 
     cluster = namespace.cluster
-    held = AsyncExitStack()
+    exit_stack = AsyncExitStack()
     if settings.deploy:  # `apply` records what the teardown must delete
         await namespace.apply(*settings.deploy.objects, force=True)
     # The operator reaches the API server through a proxy, which injects the test's faults and logs
@@ -206,10 +204,10 @@ async def _prepare(
         log=log,
         quiet_s=quiet_s,
     )
-    program = await held.enter_async_context(launching)
+    program = await exit_stack.enter_async_context(launching)
     program.notes = settings.deploy.notes if settings.deploy else ()
-    held.push_async_callback(program.stop)
-    return StartedOperator(namespace, program, held)
+    exit_stack.push_async_callback(program.stop)
+    return StartedOperator(namespace, program, exit_stack)
 
 
 def _as_async(

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from .marker import ClusterChoice
     from .pyb import Cluster, Pyb
 
-NAME_MAX = 40
+PREFIX_LENGTH_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
 # State that the hooks share. Later versions of pytest have the stash for this.
-_namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
+_pyb_by_test: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
 """The value of each test's `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
-_failed: WeakSet[pytest.Item] = WeakSet()
+_failed_tests: WeakSet[pytest.Item] = WeakSet()
 _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The kubeconfigs of the clusters that stay up."""
 _versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
@@ -137,7 +137,7 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> 
 
     directory = tmp_path_factory.mktemp("pybernetes")
     # Pods that run on the host's files must not see this directory, or any cluster created in it.
-    private_dirs.register(directory)  # also hides clusters created later from pods
+    private_dirs.register(directory)
     clusters = Clusters(directory, _pyb_version)
     yield clusters
     clusters.close()
@@ -201,12 +201,12 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
         namespace = _restore(request, marker.find_snapshot(request, choice.snapshot))
     else:
         namespace = _cluster_for(request, choice).namespace(_namespace_prefix(request.node.name))
-    _namespaces[request.node] = namespace
+    _pyb_by_test[request.node] = namespace
     yield namespace
     if choice.is_dedicated:
         namespace.cluster.close()
     else:
-        is_kept = request.node in _failed and request.config.getoption("--pyb-keep")
+        is_kept = request.node in _failed_tests and request.config.getoption("--pyb-keep")
         namespace.close(keep_objects=is_kept)
 
 
@@ -236,14 +236,14 @@ def _cluster_for(request: pytest.FixtureRequest, choice: ClusterChoice) -> Clust
 def _namespace_prefix(test_name: str) -> str:
     """Turn a test's name into a DNS label: test_scale[3] becomes test-scale-3."""
     words = re.findall("[a-z0-9]+", test_name.lower().removeprefix("test_"))
-    return "-".join(("test", *words))[:NAME_MAX].rstrip("-")
+    return "-".join(("test", *words))[:PREFIX_LENGTH_MAX].rstrip("-")
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Fail a passing test if a fault that it set up with `pyb.faults` never took effect."""
     __tracebackhide__ = True
-    if (namespace := _namespaces.get(item)) is not None:
+    if (namespace := _pyb_by_test.get(item)) is not None:
         namespace.faults.clear()  # this raises for such a fault
 
 
@@ -253,14 +253,14 @@ def pytest_runtest_makereport(
 ) -> Generator[None, Any, None]:
     """Save the artifacts of a failed test's namespace, and name them in the report."""
     outcome = yield
-    namespace = _namespaces.get(item)
+    namespace = _pyb_by_test.get(item)
     if namespace is None or outcome.excinfo or call.when == "teardown":
         return
     report = outcome.get_result()
     if report.failed:
         from . import evidence
 
-        _failed.add(item)
+        _failed_tests.add(item)
         configured = item.config.getoption("--pyb-failures")
         parent = Path(configured) if configured else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)

@@ -30,7 +30,7 @@ from .namespace import WAIT_S, Namespace
 
 ATTEMPTS_MAX = 20
 """How often a change of the rules is tried while others change them too."""
-_TARGET = ("selector", "name", "uid", "container", "restarts")
+_SELECTOR_FIELDS = ("selector", "name", "uid", "container", "restarts")
 """The fields of a rule that select containers. The others describe their behaviour."""
 
 
@@ -97,11 +97,12 @@ async def _set_rule(namespace: Namespace[Any], selector: Selector, fields: Json)
         # The error's field path starts with the index in the list, which the user did not write.
         problem = str(error).removeprefix("[0]").lstrip(".: ")
         raise ValueError(f"pods.set: {problem}") from None
-    if rule.keys() <= {*_TARGET}:
+    if rule.keys() <= {*_SELECTOR_FIELDS}:
         raise ValueError('pods.set: needs a field to set, such as ready="never"')
 
     def with_rule(rules: list[Json]) -> list[Json]:
-        earlier = next((other for other in rules if _target(other) == _target(rule)), {})
+        same_selection = (other for other in rules if _selection_of(other) == _selection_of(rule))
+        earlier = next(same_selection, {})
         return [earlier | rule, *(other for other in rules if other is not earlier)]
 
     await _change_rules(namespace, with_rule)
@@ -118,21 +119,23 @@ async def _exit_containers(namespace: Namespace[Any], name: str, code: int, cont
     pod = await client.get(Pod, name, namespace.name)
     named = [status for status in _statuses(pod) if status.name == container]
     candidates = named if container else pod.status.container_statuses
-    running = {status.name: status.restart_count for status in candidates if status.state.running}
-    if not running:
+    restarts_of_running = {
+        status.name: status.restart_count for status in candidates if status.state.running
+    }
+    if not restarts_of_running:
         raise ValueError(f"pods.exit: pod {name} has no running container {container}".rstrip())
     uid = pod.metadata.uid
     ending = {"lasts": "0s", "exits": code}
     added = [
         {"uid": uid, "container": container_name, "restarts": restarts, **ending}
-        for container_name, restarts in running.items()
+        for container_name, restarts in restarts_of_running.items()
     ]
 
     def has_exited(obj: Json | None) -> bool:
         if obj is None or obj["metadata"]["uid"] != uid:
             return True
         return not any(
-            status.state.running and running.get(status.name) == status.restart_count
+            status.state.running and restarts_of_running.get(status.name) == status.restart_count
             for status in _statuses(msgspec.convert(obj, Pod))
         )
 
@@ -146,16 +149,16 @@ async def _exit_containers(namespace: Namespace[Any], name: str, code: int, cont
 async def _change_rules(
     namespace: Namespace[Any], change: Callable[[list[Json]], list[Json]]
 ) -> None:
-    """Replace the namespace's rules with `change(rules)`. The ConfigMap goes if none is left."""
+    """Replace the namespace's rules with `change(rules)`. Without any, delete the ConfigMap."""
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
     for _ in range(ATTEMPTS_MAX):
         with suppress(errors.Conflict, errors.AlreadyExists):  # another call was faster
-            return await _write(client, namespace.name, change)
+            return await _try_change_rules(client, namespace.name, change)
     raise AssertionError(f"ConfigMap {CONFIG_MAP} keeps changing")
 
 
-async def _write(
+async def _try_change_rules(
     client: ObjectsClient, namespace: str, change: Callable[[list[Json]], list[Json]]
 ) -> None:
     try:
@@ -188,9 +191,9 @@ async def _require_fake(client: ObjectsClient) -> None:
         )
 
 
-def _target(rule: Json) -> list[object]:
+def _selection_of(rule: Json) -> list[object]:
     """Return what a rule selects, for a comparison; an empty field equals a missing one."""
-    return [None if rule.get(key) == "" else rule.get(key) for key in _TARGET]
+    return [None if rule.get(key) == "" else rule.get(key) for key in _SELECTOR_FIELDS]
 
 
 def _statuses(pod: Pod) -> tuple[ContainerStatus, ...]:

@@ -22,7 +22,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import faults
+from pybernetes.operations import faults as process_faults
 from pybernetes.testbed.operator import settle
 
 from . import explore, images, in_docker, operators, settling, teardown
@@ -45,7 +45,7 @@ Until = str | Callable[[R], object]
 Method = Callable[Concatenate[Namespace["Cluster"], P], Coroutine[Any, Any, R]]
 
 
-EXPECTED = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
+TEST_ERRORS = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
 """Errors that tests cause, shown without internal frames; others keep their full traceback."""
 
 
@@ -153,16 +153,16 @@ class Cluster:
         The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
         """
         __tracebackhide__ = True
-        spec = self._process_spec("kill")
-        faults.wait_running(spec, name)
-        faults.kill(spec, name)
+        spec = self._require_process_spec("kill")
+        process_faults.wait_running(spec, name)
+        process_faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
         """Freeze a process until `resume` is called, or until the end of a `with` block."""
         __tracebackhide__ = True
-        spec = self._process_spec("pause")
-        faults.wait_running(spec, name)
-        faults.pause(spec, name)
+        spec = self._require_process_spec("pause")
+        process_faults.wait_running(spec, name)
+        process_faults.pause(spec, name)
         block = ExitStack()
         block.callback(self.resume, name)
         return block
@@ -170,9 +170,9 @@ class Cluster:
     def resume(self, name: str) -> None:
         """Resume a paused process."""
         __tracebackhide__ = True
-        faults.resume(self._process_spec("resume"), name)
+        process_faults.resume(self._require_process_spec("resume"), name)
 
-    def _process_spec(self, verb: str) -> ClusterSpec:
+    def _require_process_spec(self, verb: str) -> ClusterSpec:
         """Return the spec for signalling processes. `verb` names the caller in the error."""
         __tracebackhide__ = True
         if self.spec is None or self._life is not None:
@@ -207,7 +207,7 @@ class Cluster:
         __tracebackhide__ = True
         try:
             return self._background.run(self._while_alive(work))
-        except EXPECTED as error:
+        except TEST_ERRORS as error:
             raise error.with_traceback(None) from None  # hide internal frames from the test
 
     async def arun(self, work: Coroutine[Any, Any, R]) -> R:
@@ -215,7 +215,7 @@ class Cluster:
         __tracebackhide__ = True
         try:
             return await self._background.arun(self._while_alive(work))
-        except EXPECTED as error:
+        except TEST_ERRORS as error:
             raise error.with_traceback(None) from None
 
     async def _while_alive(self, work: Coroutine[Any, Any, R]) -> R:
@@ -236,7 +236,7 @@ class Cluster:
     async def _close(self) -> None:
         self.is_closed = True
         for started in self.operators:
-            self._exit_stack.push_async_callback(started.held.aclose)  # stops the operator
+            self._exit_stack.push_async_callback(started.exit_stack.aclose)  # stops the operator
         await self._exit_stack.aclose()
         if self._end is not None:
             end = self._end
@@ -280,8 +280,8 @@ def _async_method(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], 
 class _Common:
     """The properties shared by `Pyb` and `AsyncPyb`."""
 
-    def __init__(self, of: Namespace[Cluster]) -> None:
-        self._operations = of
+    def __init__(self, operations: Namespace[Cluster]) -> None:
+        self._operations = operations
 
     @property
     def cluster(self) -> Cluster:

@@ -11,7 +11,7 @@ A "foreign" finalizer is one that no built-in controller removes, and an object 
 "blocked". The test "owns" its namespace, and the objects that it has created elsewhere.
 
 Each operator reaches the API server through a proxy, which logs its requests and can inject
-faults. ADMISSION lists the two resources of webhook configurations.
+faults.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.operator import Operator, first_of
-from pybernetes.testbed.webhooks import ADMISSION, CRDS
+from pybernetes.testbed.webhooks import CRDS, WEBHOOK_CONFIGURATIONS
 
 from . import waiting
 from .access import Access
@@ -55,7 +55,7 @@ class StartedOperator:
 
     namespace: object
     operator: Operator
-    held: AsyncExitStack
+    exit_stack: AsyncExitStack
     """Closing this stack stops the operator and its proxy."""
 
 
@@ -92,11 +92,11 @@ async def close(namespace: _Namespace, *, keep_objects: bool = False) -> None:
     teardown = _Teardown(namespace, (await namespace.cluster.access()).client)
     async with AsyncExitStack() as stack:
         for started in teardown.operators:
-            stack.push_async_callback(started.held.aclose)
+            stack.push_async_callback(started.exit_stack.aclose)
             if started.operator.webhooks is not None:
                 stack.push_async_callback(started.operator.webhooks.restore)
-            for fault in started.operator.proxy.faults.all:
-                started.operator.proxy.faults.remove(fault)
+            for injection in started.operator.proxy.faults.injections:
+                started.operator.proxy.faults.remove(injection)
         if keep_objects:
             await teardown.stop_operators()
         else:
@@ -109,7 +109,7 @@ class _Teardown:
         self._cluster = namespace.cluster
         self._client = client
         self._owned = [*reversed(namespace.created), ObjectRef(NAMESPACES, namespace.name)]
-        self._crds = {name for resource, name, _ in self._owned if resource == CRDS}
+        self._owned_crd_names = {name for resource, name, _ in self._owned if resource == CRDS}
         self.operators = [
             started for started in self._cluster.operators if started.namespace is namespace
         ]
@@ -125,7 +125,7 @@ class _Teardown:
         await self.stop_operators()
         if blocked or self.operators:
             for ref in self._owned:
-                if ref.resource in ADMISSION:
+                if ref.resource in WEBHOOK_CONFIGURATIONS:
                     await self._delete(ref)
             for ref in await self._list_blocked_objects(resources):
                 await self._delete(ref)
@@ -145,7 +145,7 @@ class _Teardown:
         # A timeout raises AssertionError. The next `apply` of the CRD reports that problem.
         with suppress(AssertionError):
             await self._wait_until_deleted(
-                [ObjectRef(CRDS, name) for name in self._crds], FINALIZE_S
+                [ObjectRef(CRDS, name) for name in self._owned_crd_names], FINALIZE_S
             )
 
     async def stop_operators(self) -> None:
@@ -169,25 +169,32 @@ class _Teardown:
         refs = [
             ObjectRef(resource, claim.name)
             for claim in started.operator.proxy.log.claims.values()
-            for resource in ADMISSION
+            for resource in WEBHOOK_CONFIGURATIONS
             if claim.resource == resource.plural
         ]
         if webhooks := started.operator.webhooks:
             refs += [ObjectRef(resource, name) for resource, name in webhooks.created]
-            # `originals` are the existing objects that were changed for the operator, as they were
-            # before. One that is newer than the test's namespace belongs to this test.
+            # `originals` are the existing objects that were changed for the operator.
             for resource, obj in webhooks.originals:
-                if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:
+                if resource in WEBHOOK_CONFIGURATIONS and self._is_newer_than_namespace(obj):
                     refs.append(ObjectRef(resource, obj["metadata"]["name"]))
         return refs
 
+    def _is_newer_than_namespace(self, obj: Json) -> bool:
+        """Return whether an object was written after the namespace was created for the test."""
+        return _revision(obj) > self._namespace.revision > 0
+
     async def _resources_to_finalize(self) -> list[Resource]:
         """Return the resources whose objects may wait for an operator that is about to stop."""
-        if not self.operators and not self._crds:
+        if not self.operators and not self._owned_crd_names:
             return []
         crds = await self._client.list_raw(CRDS)
         if not self.operators:
-            return [_resource_of_crd(crd) for crd in crds if crd["metadata"]["name"] in self._crds]
+            return [
+                _resource_of_crd(crd)
+                for crd in crds
+                if crd["metadata"]["name"] in self._owned_crd_names
+            ]
         # All operators share one request log. Its RBAC rules name the resources that they used.
         rules = self.operators[0].operator.proxy.log.rules()
         used = {(rule["apiGroups"][0], rule["resources"][0]) for rule in rules}
@@ -203,10 +210,13 @@ class _Teardown:
     async def _list_blocked_objects(self, resources: Sequence[Resource]) -> list[ObjectRef]:
         """Return the test's objects of these resources that have a foreign finalizer."""
         namespaces = {name for resource, name, _ in self._owned if resource == NAMESPACES}
-        owned = {(resource.group, resource.plural, *rest) for resource, *rest in self._owned}
+        owned = {
+            (ref.resource.group, ref.resource.plural, ref.name, ref.namespace)
+            for ref in self._owned
+        }
         refs = []
         for resource in resources:
-            is_owned_kind = f"{resource.plural}.{resource.group}" in self._crds
+            is_owned_kind = f"{resource.plural}.{resource.group}" in self._owned_crd_names
             with suppress(errors.ApiError):  # a deleted CRD, or an aggregated API that is down
                 for obj in filter(_foreign_finalizers, await self._client.list_raw(resource)):
                     name = obj["metadata"]["name"]

@@ -28,7 +28,7 @@ Predicate = Callable[[Json | None], bool]
 """A predicate on an object, which is None if the object does not exist."""
 
 
-FORMS = (
+UNTIL_EXAMPLES = (
     '"Ready", "condition=Ready=False", "jsonpath={.status.phase}=Running", "create", "delete"'
     " or a function"
 )
@@ -51,7 +51,7 @@ class Goal(NamedTuple):
 
     description: str
     test: Predicate
-    instead: Callable[[Json], str] | None = None
+    describe_actual: Callable[[Json], str] | None = None
     """Describes the state of an object that fails the test, for the message of a timeout."""
 
 
@@ -69,7 +69,7 @@ def goal_of(until: object) -> Goal:
     text = text.removeprefix("condition=")
     match = _CONDITION.fullmatch(text)
     if not match or text.startswith("jsonpath"):
-        raise invalid("until", until, f"must be like {FORMS}")
+        raise invalid("until", until, f"must be like {UNTIL_EXAMPLES}")
     name = match["type"]
     status = match["status"] or "True"
     return Goal(
@@ -93,12 +93,12 @@ def _jsonpath_goal(until: str, path_text: str, expected: str | None) -> Goal:
             path_text if path_text.lstrip().startswith((".", "$", "[")) else f".{path_text}"
         )
     except ValueError as error:
-        raise invalid("until", until, f"{error}; must be like {FORMS}") from None
+        raise invalid("until", until, f"{error}; must be like {UNTIL_EXAMPLES}") from None
 
     def test(obj: Json | None) -> bool:
         try:
             values = path.find(obj)
-        except jsonpath.JsonPathError:  # a list may still grow; `instead` shows the error
+        except jsonpath.JsonPathError:  # a list may still grow; `describe_actual` shows the error
             return False
         if expected is None or not values:
             return bool(values)
@@ -110,14 +110,14 @@ def _jsonpath_goal(until: str, path_text: str, expected: str | None) -> Goal:
         value = values[0] if isinstance(values[0], str) else orjson.dumps(values[0]).decode()
         return value.strip() == expected.strip()
 
-    def instead(obj: Json) -> str:
+    def describe_actual(obj: Json) -> str:
         try:
             values = path.find(obj)
         except jsonpath.JsonPathError as error:
             return str(error)
         return f"the field is {orjson.dumps(values[0]).decode() if values else 'missing'}"
 
-    return Goal(until, test, instead)
+    return Goal(until, test, describe_actual)
 
 
 def _describe_condition(name: str, obj: Json) -> str:
@@ -183,12 +183,12 @@ async def wait(
     description: str,
     timeout_s: float,
     diagnose: Callable[[], Awaitable[str]] | None = None,
-    instead: Callable[[Json], str] | None = None,
+    describe_actual: Callable[[Json], str] | None = None,
 ) -> Json:
     """Return the object once the predicate holds; for a deleted object, its final state.
 
     On a timeout, raises AssertionError with the result of `diagnose`, the object's last state and
-    the namespace's Events. `test`, `description` and `instead` are the fields of a `Goal`.
+    the namespace's Events. `test`, `description` and `describe_actual` are the fields of a `Goal`.
     """
     test = TolerantPredicate(test)
     selector = f"metadata.name={name}"
@@ -220,21 +220,22 @@ async def wait(
     except TimeoutError:
         pass  # explained below
     async with TaskGroup() as tasks:
-        events_read = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
+        events_task = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
         diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""
-    actual_state = f": {instead(current)}" if instead and current else ""
-    details = [_describe_last(current), diagnosis]
+    actual_state = f": {describe_actual(current)}" if describe_actual and current else ""
     # For an existing built-in object, the diagnosis precedes the object's state. For a missing
     # object or a custom resource, the diagnosis is mostly about other objects, so it comes second.
     is_surely_built_in = "." not in resource.group  # a CRD's group always has a dot
     if current is not None and is_surely_built_in:
-        details.reverse()
+        details = [diagnosis, _describe_last(current)]
+    else:
+        details = [_describe_last(current), diagnosis]
     parts = (
         f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",
         test.last_error,
         *details,
-        f"Events in its namespace:\n{events_read.result()}",
+        f"Events in its namespace:\n{events_task.result()}",
     )
     raise AssertionError("\n\n".join(filter(None, parts)))
 

@@ -131,7 +131,7 @@ class ClusterPool:
     def __init__(self) -> None:
         self._processes: list[asyncio.subprocess.Process] = []
         self._workers: list[Channel] = []
-        self._idle: list[Channel] = []
+        self._idle_workers: list[Channel] = []
         self._directories: dict[Channel, Path] = {}
         """The data directory of each worker's latest cluster."""
         self._components: dict[Path, tuple[Components, AsyncExitStack]] = {}
@@ -183,7 +183,7 @@ class ClusterPool:
         """
         settings = origin if isinstance(origin, ClusterSpec) else origin.spec
         self._has_real_pods |= settings.runtime != "fake"
-        worker = self._idle.pop() if self._idle else await self._new_worker()
+        worker = self._idle_workers.pop() if self._idle_workers else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
             # The worker has either rewound its last cluster, which keeps its data directory, or
@@ -201,7 +201,7 @@ class ClusterPool:
                 worker.close()  # it may be too slow to respond
             else:
                 await _request(worker, None, STOP_S)
-                self._idle.append(worker)
+                self._idle_workers.append(worker)
 
     async def components(self, spec: ClusterSpec) -> Components:
         """Return connections to the components of a cluster in use, to wait until it settles.
@@ -220,7 +220,7 @@ class ClusterPool:
         else:
             ours, theirs = socket.socketpair()
             # If the fork server is gone, the first request to this worker fails and reports that.
-            with theirs, suppress(ConnectionError):  # the first request reports it
+            with theirs, suppress(ConnectionError):
                 socket.send_fds(self._fork_server, [FORK], [theirs.fileno()])
         reader, writer = await asyncio.open_connection(sock=ours)
         worker = Channel(reader, writer)

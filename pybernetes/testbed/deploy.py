@@ -43,9 +43,9 @@ __all__ = ["Deploy", "can_isolate", "inputs_of", "install", "read"]
 RENDER_S = 120.0
 RELEASE_CHARS_MAX = 53
 """Helm's limit for the name of a release."""
-OLD_PATCHES = "Kustomization.patches of type"
+OLD_PATCHES_ERROR = "Kustomization.patches of type"
 """Part of kustomize 5's error for file names under `patches`, which kubebuilder used to write."""
-NOT_ISOLATED = (
+NOT_ISOLATED_NOTE = (
     "This host allows no network and mount namespaces, so the operator uses the host's ports, has"
     " no ServiceAccount files, and finds its volumes only through paths in its arguments and"
     " environment. A --leader-elect in the Deployment is turned off."
@@ -64,7 +64,7 @@ def read(path: Path, *, deployment: str = "", namespace: str) -> Deploy:
     except (ValueError, subprocess.TimeoutExpired) as error:
         where = "" if str(error).startswith(str(path)) else f"{path}: "
         raise ValueError(f"deploy: {where}{error}") from None
-    return deploy if can_isolate() else replace(deploy, notes=(*deploy.notes, NOT_ISOLATED))
+    return deploy if can_isolate() else replace(deploy, notes=(*deploy.notes, NOT_ISOLATED_NOTE))
 
 
 def _render(path: Path, namespace: str) -> list[Json]:
@@ -82,13 +82,15 @@ def _render(path: Path, namespace: str) -> list[Json]:
         try:
             return _run_renderer(command, source)
         except ValueError as error:
-            if OLD_PATCHES not in str(error):
+            if OLD_PATCHES_ERROR not in str(error):
                 raise
         with temporary_directory() as directory:
             return _run_renderer(command, _copy_with_upgraded_patches(source, directory))
     if source.is_dir() and not any(file.suffix in manifests.SUFFIXES for file in source.iterdir()):
-        below = sorted(str(child) for child in path.iterdir() if manifests.template_kind(child))
-        hint = f"; these are: {', '.join(below)}" if below else ""
+        renderable_children = sorted(
+            str(child) for child in path.iterdir() if manifests.template_kind(child)
+        )
+        hint = f"; these are: {', '.join(renderable_children)}" if renderable_children else ""
         raise ValueError(f"not a kustomization, a chart or a directory of manifests{hint}")
     return list(manifests.objects(path))
 
@@ -106,10 +108,8 @@ def _copy_with_upgraded_patches(source: Path, root: Path) -> Path:
         name = next(marker for marker in manifests.TEMPLATES if (directory / marker).is_file())
         tree: Any = yaml_text.read(directory / name, strict=False) or {}
         if any(isinstance(patch, str) for patch in tree.get("patches") or ()):
-            tree["patchesStrategicMerge"] = [
-                *(tree.get("patchesStrategicMerge") or ()),
-                *tree.pop("patches"),
-            ]
+            earlier_patches = tree.get("patchesStrategicMerge") or ()
+            tree["patchesStrategicMerge"] = [*earlier_patches, *tree.pop("patches")]
             upgraded_files[copy / name] = yaml_values.dump(tree)
         for key in ("resources", "bases", "components"):
             bases = {(directory / str(entry)).resolve() for entry in tree.get(key) or ()}
@@ -133,9 +133,9 @@ def _run_renderer(command: list[str], source: Path) -> list[Json]:
 def _find_tool(commands: Mapping[str, list[str]], source: Path) -> list[str]:
     """Return the first command whose program is installed; the project's own version wins."""
     project = next(filter(_is_project, (source, *source.parents)), None)
-    own = [str(project / "bin")] if project else []
+    project_bin = [str(project / "bin")] if project else []
     for name, arguments in commands.items():
-        if program := shutil.which(name, path=os.pathsep.join([*own, *os.get_exec_path()])):
+        if program := shutil.which(name, path=os.pathsep.join([*project_bin, *os.get_exec_path()])):
             return [program, *arguments]
     raise ValueError(
         f"needs {' or '.join(commands)} on the PATH or in the project's bin/; or pass rendered YAML"
@@ -184,22 +184,22 @@ async def inputs_of(
     by_kind: dict[str, dict[str, Any]] = {"ConfigMap": {}, "Secret": {}}
     needed = {(kind, name) for kind, name, _ in pod_configuration.references(pod.spec)}
     for kind, name in needed:
-        view: Any = Secret if kind == "Secret" else ConfigMap
+        api_class: Any = Secret if kind == "Secret" else ConfigMap
         with suppress(NotFound):
-            by_kind[kind][name] = await client.get(view, name, namespace)
+            by_kind[kind][name] = await client.get(api_class, name, namespace)
     # The pod is never scheduled. Pretend that it is on the first node, for the downward API.
     nodes = (await client.list(Node)).items
     node = nodes[0] if nodes else Node()
     spec = msgspec.structs.replace(pod.spec, node_name=node.metadata.name)
     pod = Pod(metadata=pod.metadata, spec=spec)
-    objects = References(
+    references = References(
         by_kind["ConfigMap"], by_kind["Secret"], allocatable=node.status.allocatable
     )
     try:
         # In the Secrets that `deploy.serving` names, the webhook's certificate is replaced by
         # `certificate()`, which the API server trusts.
         return containers.resolve_inputs(
-            pod, deploy.container, objects, overrides, certificate(), deploy.serving
+            pod, deploy.container, references, overrides, certificate(), deploy.serving
         )
     except ConfigError as error:
         raise ValueError(

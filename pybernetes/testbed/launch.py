@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from .core.deployments import Deploy
     from .sandbox import Sandbox
 
-CERTIFICATES = "k8s-webhook-server/serving-certs"
+CERTIFICATE_SUBDIR = "k8s-webhook-server/serving-certs"
 """Where controller-runtime looks for its serving certificate, below $TMPDIR."""
 
 
@@ -106,8 +106,8 @@ async def launch(
             kubeconfig, directory, ca_dir, client, account, namespace
         )
         proxy = await stack.enter_async_context(FaultProxy(credentials, faults=faults, log=log))
-        certificates = directory / "tmp" / CERTIFICATES
-        _write_files({certificates / name: content for name, content in certificate().items()})
+        certificate_dir = directory / "tmp" / CERTIFICATE_SUBDIR
+        _write_files({certificate_dir / name: content for name, content in certificate().items()})
         env = {"TMPDIR": str(directory / "tmp")}
         sandbox = None
         # Choose the `ports` on which the operator serves webhooks. With `deploy`, the manifests
@@ -121,7 +121,7 @@ async def launch(
         if settings.webhook_service:
             ports = [settings.webhook_port or stack.enter_context(reserved_port())]
         if ports:
-            env |= {"WEBHOOK_PORT": str(ports[0]), "WEBHOOK_CERT_DIR": str(certificates)}
+            env |= {"WEBHOOK_PORT": str(ports[0]), "WEBHOOK_CERT_DIR": str(certificate_dir)}
         if deploy:
             command, variables, sandbox = await _emulate_container(
                 command, settings, client, proxy, directory

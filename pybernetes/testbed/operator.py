@@ -130,7 +130,7 @@ class Operator:
         self._is_starting = False
         """True from `start` until `_wait_for_first_watch` has finished for that process."""
         self._output = bytearray()
-        proxy.on_kill = self._kill
+        proxy.on_kill = self._send_sigkill
 
     async def __aenter__(self) -> Self:
         return self
@@ -174,8 +174,7 @@ class Operator:
         self._started_at = time.monotonic()
         self._is_starting = True
         try:
-            # The reaper is a wrapper script that starts the command, in the sandbox if there is
-            # one.
+            # The reaper is a wrapper script that starts the command.
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
                 process = Process(self.command, self._env, self._cwd, self._append_output, reaper)
             self._process = process
@@ -218,7 +217,7 @@ class Operator:
         log = self.proxy.log
         env = self._env
         # These are the names by which the operator may identify itself as a Lease's holder.
-        names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
+        holder_names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
         # A claim is a logged write that would block others after the operator's end. Those with
         # `is_heartbeat` are writes to Leases and peerings.
         claims = [claim for claim in log.claims.values() if claim.is_heartbeat]
@@ -228,12 +227,12 @@ class Operator:
                 patch: Json = {"status": None}  # a kopf peering lists its peers there
                 if resource.plural == "leases":
                     lease = await admin.client.get_raw(resource, claim.name, claim.namespace)
-                    if not log.is_leader_election(lease, names):
+                    if not log.is_leader_election(lease, holder_names):
                         continue
                     patch = {"spec": {"holderIdentity": None}}
                 await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)
 
-    def _kill(self) -> None:
+    def _send_sigkill(self) -> None:
         """Send SIGKILL without waiting.
 
         The proxy calls this for a fault that kills the operator.
@@ -247,7 +246,7 @@ class Operator:
 
         Its writes in flight may still be stored, and get `writes_s` for that.
         """
-        self._kill()
+        self._send_sigkill()
         if self._process is not None:
             self.proxy.disconnect()
             await self._process.ended()
@@ -415,24 +414,26 @@ async def settle(
     if not operators:
         return await settle_cluster(timeout_s)
     deadline = time.monotonic() + timeout_s
-    busy = operators  # whom a timeout blames: the operator that was awaited last, or else all
+    blamed_operators = operators  # later only the one that was awaited last
     while (left_s := deadline - time.monotonic()) > 0:
-        totals = [operator.proxy.log.total for operator in operators]
+        request_totals = [operator.proxy.log.total for operator in operators]
         least_s = min(timeout_s, LAST_ROUND_S)
         await settle_cluster(max(round(left_s, 1), least_s))
         with suppress(TimeoutError):
             async with asyncio.timeout(deadline - time.monotonic()):
                 for operator in operators:
-                    busy = [operator]
+                    blamed_operators = [operator]
                     if not await operator.stays_idle():
                         break
                 else:
                     # All are idle. A request since this round began may have given the cluster new
                     # work.
-                    if not any(map(_has_worked, operators, totals)):
+                    if not any(map(_has_worked, operators, request_totals)):
                         return None
     since = deadline - timeout_s / 2  # the report covers the second half of the wait
-    reasons = "\n".join(f"{operator.why_busy(since)}\n{operator.report()}" for operator in busy)
+    reasons = "\n".join(
+        f"{operator.why_busy(since)}\n{operator.report()}" for operator in blamed_operators
+    )
     raise OperatorError(f"the operator is not idle after {timeout_s:g} s. {reasons}")
 
 

@@ -81,20 +81,20 @@ class Rewinder:
         self._components = components
         self._revision = 0
         """The store's revision in the remembered state."""
-        self._count = 0
+        self._key_count = 0
         """The number of keys in the remembered state."""
 
     @classmethod
     async def of(
-        cls, spec: ClusterSpec, components: Components, held: AsyncExitStack
+        cls, spec: ClusterSpec, components: Components, exit_stack: AsyncExitStack
     ) -> "Rewinder":
-        """Remember the current state of a settled cluster; stay connected until `held` closes."""
+        """Remember the current state of a settled cluster; `exit_stack` closes the connection."""
         servers = stores.servers(spec)
-        channel = await held.enter_async_context(dial(servers.addresses[0], servers.tls))
+        channel = await exit_stack.enter_async_context(dial(servers.addresses[0], servers.tls))
         rewinder = cls(pb_grpc.KVStub(channel), components)
         current = await rewinder._read_registry(count_only=True)
         rewinder._revision = current.header.revision
-        rewinder._count = current.count
+        rewinder._key_count = current.count
         return rewinder
 
     async def rewind(self) -> bool:
@@ -113,7 +113,7 @@ class Rewinder:
                 if has_settled and not writes:
                     # Remember this equal state instead, since older revisions get compacted.
                     self._revision = current.header.revision
-                    self._count = current.count
+                    self._key_count = current.count
                     return True
                 for start in range(0, len(writes), etcd.TXN_KEYS):
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])
@@ -132,8 +132,8 @@ class Rewinder:
         `count` is the number of all keys in the registry. etcd counts them regardless of the
         revision filter that selected `changed`.
         """
-        added = sum(record.create_revision > self._revision for record in changed)
-        if count - added != self._count:  # something was deleted
+        added_count = sum(record.create_revision > self._revision for record in changed)
+        if count - added_count != self._key_count:  # something was deleted
             return None
         writes = []
         contents_first = sorted(

@@ -32,7 +32,7 @@ from pybernetes.transport.pipes import SocketPipe, relay
 from .process import PYTHON, START_S, Reaper
 
 SERVICE_ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount"
-HOSTS = "/etc/hosts"
+HOSTS_FILE = "/etc/hosts"
 API_PORT = 443
 API_HOST = "kubernetes.default.svc"
 """Some clients, such as kopf's, use this name and not $KUBERNETES_SERVICE_HOST."""
@@ -81,14 +81,14 @@ class Sandbox:
         self._directory = directory
         self._kubeconfig = kubeconfig
         self._host_network = host_network
-        self._proxy_port = self._write_account()
+        self._proxy_port = self._write_account_files()
         self._api_ports = {self._proxy_port, API_PORT}.difference(ports)
         self.variables = {
             "KUBERNETES_SERVICE_HOST": LOOPBACK,
             "KUBERNETES_SERVICE_PORT": str(self._proxy_port),
         }
         if not host_network:
-            hosts = host_path(directory, HOSTS)
+            hosts = host_path(directory, HOSTS_FILE)
             hosts.parent.mkdir(parents=True, exist_ok=True)
             hosts.write_text(f"{LOOPBACK} localhost {socket.gethostname()} {API_HOST}\n", "utf-8")
         self._channel: socket.socket | None = None
@@ -96,10 +96,8 @@ class Sandbox:
         self._proxy_relay: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def _write_account(self) -> int:
-        """Write the ServiceAccount's files with the proxy's current token; return the proxy's
-        port.
-        """
+    def _write_account_files(self) -> int:
+        """Write the ServiceAccount's files with the current token; return the proxy's port."""
         tree: Any = yaml_text.read(self._kubeconfig, strict=False)
         cluster = tree["clusters"][0]["cluster"]
         account = host_path(self._directory, SERVICE_ACCOUNT_DIR)
@@ -112,7 +110,7 @@ class Sandbox:
     @contextmanager
     def reaper(self) -> Iterator[Reaper]:
         """Yield the script and the arguments with which the next process enters the sandbox."""
-        self._write_account()
+        self._write_account_files()
         if self._proxy_relay is not None:
             self._proxy_relay.cancel()
         ours, theirs = socket.socketpair()
@@ -201,12 +199,12 @@ async def _receive_socket(channel: socket.socket) -> socket.socket:
     """Return the next socket that a reaper sends. Raises ConnectionError if it has ended."""
     loop = asyncio.get_running_loop()
     is_readable = asyncio.Event()
-    number = channel.fileno()
-    loop.add_reader(number, is_readable.set)
+    descriptor = channel.fileno()
+    loop.add_reader(descriptor, is_readable.set)
     try:
         await is_readable.wait()
     finally:
-        loop.remove_reader(number)
+        loop.remove_reader(descriptor)
     _, descriptors, _, _ = socket.recv_fds(channel, bufsize=1, maxfds=1)
     if not descriptors:
         raise ConnectionResetError

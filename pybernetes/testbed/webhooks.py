@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from .core.client_configs import ADMISSION_KINDS, ServicePort, client_configs, service_port
 
-ADMISSION = tuple(
+WEBHOOK_CONFIGURATIONS = tuple(
     Resource("admissionregistration.k8s.io", "v1", kind, f"{kind.lower()}s", namespaced=False)
     for kind in ADMISSION_KINDS
 )
@@ -64,28 +64,35 @@ class Redirection:
         """
         for tree in copy.deepcopy(trees):
             resource = next(
-                candidate for candidate in (*ADMISSION, CRDS) if candidate.kind == tree["kind"]
+                candidate
+                for candidate in (*WEBHOOK_CONFIGURATIONS, CRDS)
+                if candidate.kind == tree["kind"]
             )
             name = tree["metadata"]["name"]
             tree["metadata"].pop("namespace", None)
             for config in client_configs(tree):
                 _point_at_host(config, ports[service_port(config)])
             try:
-                # An object that exists, such as a CRD, is patched. For any other, `get_raw` raises
-                # NotFound, which skips the `continue`, and the object is created.
-                with suppress(errors.NotFound):
-                    self.originals.append((resource, await self._client.get_raw(resource, name)))
-                    await self._write_settings(resource, tree, _webhook_settings(resource, tree))
-                    continue
-                self.created.append((resource, name))
-                await self._client.create_raw(resource, tree)
+                await self._patch_or_create(resource, name, tree)
             except (errors.Invalid, errors.BadRequest) as error:
                 raise ValueError(f"deploy: {error.message}") from None
+
+    async def _patch_or_create(self, resource: Resource, name: str, tree: Json) -> None:
+        try:
+            original = await self._client.get_raw(resource, name)
+        except errors.NotFound:
+            original = None
+        if original is None:
+            self.created.append((resource, name))
+            await self._client.create_raw(resource, tree)
+        else:
+            self.originals.append((resource, original))
+            await self._write_settings(resource, tree, _webhook_settings(resource, tree))
 
     async def redirect(self, service: str, port: int) -> None:
         """Send a Service's webhook calls to the host. Raises ValueError if it has none."""
         all_services = set()
-        for resource in (*ADMISSION, CRDS):
+        for resource in (*WEBHOOK_CONFIGURATIONS, CRDS):
             for original in await self._client.list_raw(resource):
                 tree = original | {"kind": resource.kind}
                 names = {config["service"]["name"] for config in client_configs(tree)}

@@ -76,7 +76,9 @@ class Exploration:
     def reports(self):
         for _ in range(EVENTS):
             self.step()
-            found = (findings.of_group(each, Start((), "", "ns")) for each in self.ledger.groups())
+            found = (
+                findings.for_attempts(each, Start((), "", "ns")) for each in self.ledger.groups()
+            )
             yield Report(tuple(found), self.ledger.results(), 1.0)
 
 

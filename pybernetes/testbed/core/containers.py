@@ -32,18 +32,16 @@ HOST_VARIABLES = (
     "KUBERNETES_SERVICE_HOST",
     "KUBERNETES_SERVICE_PORT",
 )
-"""The variables that are not taken from the container, because the host or the test bed sets
-them.
-"""
-LAUNCHER = re.compile(
+"""The variables that the host or the test bed sets; the container's values are dropped."""
+LAUNCHER_PATTERN = re.compile(
     r"(ba|a|da)?sh|python[\d.]*|java|node|dotnet|kopf|poetry|uv|env|tini|dumb-init"
 )
 """Programs whose first arguments say what to run in the image."""
 LEADER_ELECTION = re.compile(r"^(--?(?:enable-)?leader-elect(?:ion)?)(=true)?$")
 """Matches the usual flags that turn leader election on."""
 # Patterns for the name, volume or path of a Secret that holds a serving certificate.
-FOR_WEBHOOKS = "webhook|serving"
-FOR_TLS = "webhook|serving|cert|tls"
+WEBHOOK_SECRET_PATTERN = "webhook|serving"
+TLS_SECRET_PATTERN = "webhook|serving|cert|tls"
 CERTGEN_KEYS = {"tls.crt": "cert", "tls.key": "key", "ca.crt": "ca"}
 """The names of the TLS files in Secrets from kube-webhook-certgen, which many Helm charts use."""
 
@@ -64,7 +62,7 @@ def _split_command(container: Container) -> tuple[list[str], list[str]]:
     For example, `kopf run main.py --verbose` is split into `kopf run main.py` and `--verbose`.
     """
     words = [*container.command, *container.args]
-    if words and LAUNCHER.fullmatch(posixpath.basename(words[0])):
+    if words and LAUNCHER_PATTERN.fullmatch(posixpath.basename(words[0])):
         # The operator's own arguments begin at the first long option, or after a Python script.
         launcher_words = list(
             takewhile(lambda word: not re.fullmatch(r"--\w.*|\S*\.py", word), words)
@@ -85,7 +83,7 @@ def command_with(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
     arguments `serve --port=80` give `go run . serve --port=80 --debug`.
     """
     container_flags = set(map(_flag_name, arguments)) - {""}
-    is_launcher = LAUNCHER.fullmatch(posixpath.basename(command[0]))
+    is_launcher = LAUNCHER_PATTERN.fullmatch(posixpath.basename(command[0]))
 
     def is_part_of_program(word: str) -> bool:
         # The long options of a launcher, as in `uv run --frozen python x.py`, are its own.
@@ -153,26 +151,30 @@ def _mounted_secrets(pod: Pod, container: Container, pattern: str) -> list[str]:
 def serving_secrets(pod: Pod, container: Container) -> tuple[str, ...]:
     """Return the mounted Secrets that seem to hold the certificate of the operator's webhooks."""
     return tuple(
-        _mounted_secrets(pod, container, FOR_WEBHOOKS) or _mounted_secrets(pod, container, FOR_TLS)
+        _mounted_secrets(pod, container, WEBHOOK_SECRET_PATTERN)
+        or _mounted_secrets(pod, container, TLS_SECRET_PATTERN)
     )
 
 
 def _with_certificate(
-    references: References, name: str, files: Mapping[str, bytes], serving: Collection[str]
+    references: References,
+    name: str,
+    files: Mapping[str, bytes],
+    serving_names: Collection[str],
 ) -> References:
     """Return the references with the test bed's certificate `files` in the Secret `name`.
 
-    A Secret that has data is left alone, unless it is one of `serving` and has a certificate.
+    A Secret that has data is left alone, unless it is in `serving_names` and has a certificate.
     """
     secret = references.secrets.get(name)
-    old = secret.data if secret else {}
-    is_serving_certificate = name in serving and "tls.crt" in old
-    if old and not is_serving_certificate:
+    old_data = secret.data if secret else {}
+    is_serving_certificate = name in serving_names and "tls.crt" in old_data
+    if old_data and not is_serving_certificate:
         return references
     data = {key: base64.b64encode(content).decode() for key, content in files.items()}
     # Offer each file under both names, since the operator may expect either.
     data |= {CERTGEN_KEYS[key]: value for key, value in data.items()}
-    secrets = {**references.secrets, name: Secret(data={**old, **data})}
+    secrets = {**references.secrets, name: Secret(data={**old_data, **data})}
     return dataclasses.replace(references, secrets=secrets)
 
 
@@ -182,7 +184,7 @@ def resolve_inputs(
     references: References,
     overrides: Mapping[str, str],
     certificate: Mapping[str, bytes],
-    serving: Collection[str],
+    serving_names: Collection[str],
 ) -> Inputs:
     """Return what a kubelet would give the container. Raises ConfigError.
 
@@ -192,16 +194,15 @@ def resolve_inputs(
     to expand `$(NAME)`, but are left out of the returned environment.
 
     `certificate` has the test bed's TLS files by name, such as `tls.crt`. They fill the mounted TLS
-    Secrets that are missing or empty, and replace the certificate in the Secrets that `serving`
-    names.
+    Secrets that are missing or empty, and replace the certificate in those of `serving_names`.
     """
     variables = [EnvVar(name=name, value=str(value)) for name, value in overrides.items()]
     variables += [variable for variable in container.env if variable.name not in overrides]
     env = environment.environment(
         pod, replace(container, env=tuple(variables)), references, *HOST_AND_POD_IP
     )
-    for name in _mounted_secrets(pod, container, FOR_TLS):
-        references = _with_certificate(references, name, certificate, serving)
+    for name in _mounted_secrets(pod, container, TLS_SECRET_PATTERN):
+        references = _with_certificate(references, name, certificate, serving_names)
     files = _mounted_files(pod, container, references, env)
     _, raw_arguments = _split_command(container)
     arguments = [environment.expand(word, env) for word in raw_arguments]

@@ -34,6 +34,7 @@ ADD_ONS = re.compile(r"(cert-manager\.io|certmanager\.k8s\.io|monitoring\.coreos
 """Matches the apiVersions of cert-manager and prometheus-operator."""
 SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling.k8s.io/v1beta1")
 """Removed API versions whose objects are installed as v1."""
+KUBEBUILDER_CONTAINER = "manager"
 COPY_SUFFIX = "-pybernetes"
 HOW_TO_CHOOSE = "choose with --deployment (in Python, deployment=)"
 
@@ -74,24 +75,25 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
     container = _choose_container(pod, deployment["metadata"]["name"], container_name)
     deployment["spec"]["replicas"] = 0
     operator_ports = dict(_ports_of_operator(trees, pod, container, namespace))
-    objects, webhooks = _set_webhooks_aside(trees, operator_ports, notes)
+    objects, webhooks, webhook_notes = _set_webhooks_aside(trees, operator_ports)
+    notes += webhook_notes
     if webhooks and _may_inject_a_ca(trees):
-        webhooks = [variant for tree in webhooks for variant in _with_a_copy(tree)]
+        webhooks = [variant for tree in webhooks for variant in _inert_original_and_copy(tree)]
         notes.append(
             f"The operator may write its own caBundle, so copies named *{COPY_SUFFIX} of its"
             " webhook configurations call it, and the originals have no rules."
         )
-    if converted := [tree["metadata"]["name"] for tree in webhooks if tree["kind"] == CRD]:
+    if converted_crds := [tree["metadata"]["name"] for tree in webhooks if tree["kind"] == CRD]:
         notes.append(
             "Objects that are created before the operator starts are not converted, and must have"
-            f" the storage version: {', '.join(converted)}."
+            f" the storage version: {', '.join(converted_crds)}."
         )
-    called = [service_port(config) for tree in webhooks for config in client_configs(tree)]
+    called_ports = [service_port(config) for tree in webhooks for config in client_configs(tree)]
     objects += _implied_objects(objects, pod, namespace)
     order = {kind: index for index, kind in enumerate(INSTALLED_FIRST)}
     objects.sort(key=lambda obj: order.get(obj["kind"], len(order)))
     notes += containers.omission_notes(pod, container)
-    ports = {port: operator_ports[port] for port in called}
+    ports = {port: operator_ports[port] for port in called_ports}
     return Deploy(
         objects=tuple(objects),
         pod=pod,
@@ -103,15 +105,16 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
 
 
 def _set_webhooks_aside(
-    trees: Sequence[Json], operator_ports: Mapping[ServicePort, int], notes: list[str]
-) -> tuple[list[Json], list[Json]]:
-    """Return the objects to install at once, and those that call the operator.
+    trees: Sequence[Json], operator_ports: Mapping[ServicePort, int]
+) -> tuple[list[Json], list[Json], list[str]]:
+    """Return the objects to install at once, those that call the operator, and notes.
 
     A CRD can be in both lists: it is first installed without its conversion webhook. Webhooks of
-    other Services are dropped, each with an entry in `notes`.
+    other Services are dropped, each with a note.
     """
     objects = []
     webhooks = []
+    notes: list[str] = []
     for tree in trees:
         if not any(client_configs(tree)):  # no webhook in this object calls a Service
             objects.append(tree)
@@ -132,7 +135,7 @@ def _set_webhooks_aside(
                 webhooks.append(tree)
         elif kept := [hook for hook in tree["webhooks"] if hook.get("clientConfig") not in foreign]:
             webhooks.append(tree | {"webhooks": kept})
-    return objects, webhooks
+    return objects, webhooks, notes
 
 
 def _may_inject_a_ca(trees: Sequence[Json]) -> bool:
@@ -148,7 +151,7 @@ def _may_inject_a_ca(trees: Sequence[Json]) -> bool:
     return False
 
 
-def _with_a_copy(tree: Json) -> list[Json]:
+def _inert_original_and_copy(tree: Json) -> list[Json]:
     """Return a webhook configuration without its rules, and a full copy under another name.
 
     The operator may overwrite the original's caBundle. It does not know the copy, which therefore
@@ -267,9 +270,7 @@ def _choose_container(pod: Pod, deployment: str, name: str) -> Container:
     not_proxies = [key for key in by_name if not key.endswith("-proxy")] or list(by_name)
     sole_non_proxy = not_proxies[0] if len(not_proxies) == 1 else ""
     default = pod.metadata.annotations.get(well_known.DEFAULT_CONTAINER, "")
-    candidates = (
-        [name] if name else [default, "manager", sole_non_proxy]
-    )  # kubebuilder's is "manager"
+    candidates = [name] if name else [default, KUBEBUILDER_CONTAINER, sole_non_proxy]
     for candidate in candidates:
         if candidate in by_name:
             return by_name[candidate]

@@ -1,9 +1,12 @@
 """The faults that the fault proxy injects between an operator and the API server.
 
-A `Fault` is an action with a selector. A test sets it through `pyb.faults`, and `Faults` then
-tracks it as a `SetFault`. A request passes three stages: the fault's selector matches it
-(selected), the fault is due for it (picked), and the action takes effect (hit, or fired). This
-module only decides; `proxy/` carries the actions out.
+A `Fault` is an action with a selector. When a test sets one through `pyb.faults`, it becomes an
+`Injection`, which counts what becomes of it. This module only decides; `proxy/` performs the
+actions.
+
+For example, `Fault("fail", "create", "secrets", occurrence=2)` selects every create of a Secret,
+and is due for the second one. When the proxy has refused that request, the fault has one hit: it
+has fired.
 """
 
 import json
@@ -38,13 +41,13 @@ WRITE: Final = "write"
 ANY: Final = "*"
 """In place of a verb or a resource: all of them."""
 
-_SELECTOR: Final = ("verb", "name", "occurrence", "times")
-_OPTIONS: Final[dict[str, tuple[str, ...]]] = {
-    "fail": (*_SELECTOR, "code"),
-    "lose_response": _SELECTOR,
-    "delay": (*_SELECTOR, "seconds"),
-    "kill_before": _SELECTOR,
-    "kill_after": _SELECTOR,
+_REQUEST_FIELDS: Final = ("verb", "name", "occurrence", "times")
+_FIELDS_BY_ACTION: Final[dict[str, tuple[str, ...]]] = {
+    "fail": (*_REQUEST_FIELDS, "code"),
+    "lose_response": _REQUEST_FIELDS,
+    "delay": (*_REQUEST_FIELDS, "seconds"),
+    "kill_before": _REQUEST_FIELDS,
+    "kill_after": _REQUEST_FIELDS,
     "delay_watch": ("seconds",),
     "end_watch": (),
     "expire_watch": (),
@@ -52,9 +55,9 @@ _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
 }
 """The fields that each action uses, besides the resource and the namespace."""
 
-_RESOURCE: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
+_RESOURCE_PATTERN: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
 """Matches `*`, or a resource such as `secrets` or `deployments.apps/status`."""
-_ERRORS: Final = {
+_ERROR_BY_CODE: Final = {
     error.http_code: error
     for error in (
         errors.Forbidden,
@@ -95,34 +98,36 @@ class Fault:
     """The delay; None means until the fault is removed."""
 
     def __post_init__(self) -> None:
-        if self.action not in _OPTIONS:
-            raise ValueError(f"unknown fault {self.action!r}; use one of: {', '.join(_OPTIONS)}")
+        if self.action not in _FIELDS_BY_ACTION:
+            actions = ", ".join(_FIELDS_BY_ACTION)
+            raise ValueError(f"unknown fault {self.action!r}; use one of: {actions}")
         if problem := self._problem():
             raise ValueError(f"{self.action}: {problem}")
 
     def _problem(self) -> str:
         """Return what is wrong with the fields, or ""."""
-        for option in self._options():
-            if option not in (*_OPTIONS[self.action], "resource", "namespace"):
-                return f"{option} does not apply to this fault"
-        for option in ("name", "namespace"):
-            value = getattr(self, option)
+        for field_name in self._non_default_fields():
+            if field_name not in (*_FIELDS_BY_ACTION[self.action], "resource", "namespace"):
+                return f"{field_name} does not apply to this fault"
+        for field_name in ("name", "namespace"):
+            value = getattr(self, field_name)
             if not isinstance(value, str):
-                return f"{option} must be a string, not {value!r}"
+                return f"{field_name} must be a string, not {value!r}"
         if problem := selector_problem(self.verb, self.resource):
             return problem
         if not _is_count(self.occurrence):
             return f"occurrence must be 1 or more, not {self.occurrence!r}"
         if self.times is not None and not _is_count(self.times):
             return f"times must be 1 or more, or None, not {self.times!r}"
-        if self.code not in _ERRORS:
-            return f"code must be one of {', '.join(map(str, _ERRORS))}, not {self.code!r}"
+        if self.code not in _ERROR_BY_CODE:
+            codes = ", ".join(map(str, _ERROR_BY_CODE))
+            return f"code must be one of {codes}, not {self.code!r}"
         seconds: object = self.seconds
         if seconds is None or (isinstance(seconds, int | float) and 0 < seconds < math.inf):
             return ""
         return f"seconds must be a positive number or None, not {seconds!r}"
 
-    def _options(self) -> dict[str, object]:
+    def _non_default_fields(self) -> dict[str, object]:
         """Return the fields that differ from their defaults."""
         return {
             field.name: getattr(self, field.name)
@@ -131,7 +136,7 @@ class Fault:
         }
 
     @classmethod
-    def at(
+    def for_request(
         cls, action: Action, request: Request, *, code: int = 500, seconds: float | None = None
     ) -> "Fault":
         """Return a fault that hits the same request in another run of the test.
@@ -152,25 +157,30 @@ class Fault:
         )
 
     @property
-    def is_on_requests(self) -> bool:
+    def selects_by_verb(self) -> bool:
         """Whether it selects requests by verb, name and occurrence."""
-        return "verb" in _OPTIONS[self.action]
+        return "verb" in _FIELDS_BY_ACTION[self.action]
 
     def selects(self, request: Request) -> bool:
         """Return whether the selector matches a request, whatever its occurrence."""
         return matches(request, self.verb, self.resource, self.name, self.namespace)
 
+    def counts(self, request: Request) -> bool:
+        """Return whether a request that the fault selects counts towards `occurrence`."""
+        if self.action == "stale_list":
+            return request.allows_stale
+        return self.selects_by_verb
+
     def line(self, namespace: str = "") -> str:
         """Return the statement that sets this fault in a test whose namespace is `namespace`."""
-        options = self._options()
-        positional = ("verb", "resource") if self.is_on_requests else ("resource",)
+        positional = ("verb", "resource") if self.selects_by_verb else ("resource",)
         arguments = [json.dumps(getattr(self, name)) for name in positional]
-        for option, value in options.items():
-            if option == "namespace" and value == namespace:
+        for field_name, value in self._non_default_fields().items():
+            if field_name == "namespace" and value == namespace:
                 arguments.append("namespace=pyb.namespace")
-            elif option not in positional:
+            elif field_name not in positional:
                 text = json.dumps(value) if isinstance(value, str) else repr(value)
-                arguments.append(f"{option}={text}")
+                arguments.append(f"{field_name}={text}")
         return f"pyb.faults.{self.action}({', '.join(arguments)})"
 
     def __str__(self) -> str:
@@ -193,7 +203,7 @@ def selector_problem(verb: str, resource: str) -> str:
     """Return what is wrong with a verb and a resource, or ""."""
     if verb not in (*VERBS, WRITE, ANY):
         return f"unknown verb {verb!r}; use one of: {', '.join((*VERBS, WRITE, ANY))}"
-    if not _RESOURCE.fullmatch(resource):
+    if not _RESOURCE_PATTERN.fullmatch(resource):
         return f"{resource!r} is not a resource such as secrets or deployments.apps/status"
     return ""
 
@@ -215,7 +225,7 @@ def status_of(code: int, request: Request) -> Json:
     details: Json = {"name": request.name, "group": request.group, "kind": request.resource}
     details = {key: value for key, value in details.items() if value}
     subject = f'{request.target} "{request.name}"' if request.name else request.target
-    error = _ERRORS[code](f"cannot {request.verb} {subject}: injected fault")
+    error = _ERROR_BY_CODE[code](f"cannot {request.verb} {subject}: injected fault")
     status = error.to_status() | {"details": details}
     if code == errors.TooManyRequests.http_code:
         details["retryAfterSeconds"] = RETRY_AFTER_S
@@ -225,40 +235,45 @@ def status_of(code: int, request: Request) -> Json:
 
 
 @dataclass(slots=True, eq=False)
-class SetFault:
-    """A fault that has been set, and what became of it."""
+class Injection:
+    """One setting of a fault, and what has become of it."""
 
     fault: Fault
     revision: int = 0
-    """The cluster's resourceVersion when it was set."""
-    selected: int = 0
-    """The number of requests that its selector has matched."""
-    picked: int = 0
-    """The number of requests for which `Faults.pick` has chosen this fault."""
-    picked_at: float | None = None
-    """When it was last picked, by `time.monotonic`."""
+    """The cluster's resourceVersion when the fault was set."""
+    selected_count: int = 0
+    """The number of requests that the fault has selected."""
+    due_count: int = 0
+    """The number of requests for which the fault was due, even if it has yet to take effect."""
+    last_due_at: float | None = None
+    """When the fault was last due, by `time.monotonic`."""
     hits: int = 0
-    """How often it has taken effect."""
+    """How often the fault has taken effect."""
     is_removed: bool = False
+
+    @property
+    def was_never_used(self) -> bool:
+        """Whether the fault has neither fired nor is about to."""
+        return not self.hits and not self.due_count
 
     def why_not_fired(self, requests: Collection[Request]) -> str:
         """Return an error message that compares the selector with the operator's requests."""
         fault = self.fault
-        of_resource = [
+        resource_requests = [
             request
             for request in requests
             if matches(request, ANY, fault.resource, name="", namespace="")
         ]
-        if self.selected:
-            reason = f"it selected {self.selected} of the operator's requests"
-        elif fault.action == "stale_list" and of_resource:
+        has_watch = any(request.verb == "watch" for request in resource_requests)
+        if self.selected_count:
+            reason = f"it selected {self.selected_count} of the operator's requests"
+        elif fault.action == "stale_list" and resource_requests:
             reason = "no list since had resourceVersion=0 or was streamed; others are never stale"
-        elif fault.action == "delay_watch" and any(
-            request.verb == "watch" for request in of_resource
-        ):
+        elif fault.action == "delay_watch" and has_watch:
             reason = "no watch that it selects had an event"
-        elif of_resource:
-            reason = f"its resource had these requests: {summary(of_resource, with_names=True)}"
+        elif resource_requests:
+            listed = summary(resource_requests, with_names=True)
+            reason = f"its resource had these requests: {listed}"
         else:
             reason = f"the operator's requests: {summary(requests)}"
         return f"{fault} never fired; {reason}"
@@ -268,38 +283,37 @@ class Faults:
     """The faults of one test, which one or more proxies inject."""
 
     def __init__(self) -> None:
-        self.all: list[SetFault] = []
+        self.injections: list[Injection] = []
         """Every fault that was set, including removed ones."""
         self.listeners: list[Callable[[], None]] = []
         """Called after a fault has been set or removed, or has fired for the first time."""
 
-    def add(self, fault: Fault, revision: int = 0) -> SetFault:
+    def add(self, fault: Fault, revision: int = 0) -> Injection:
         """Set a fault. `revision` is the cluster's, which a `stale_list` needs."""
         if fault.action == "stale_list" and not revision:
             raise ValueError("stale_list: no resourceVersion is known yet")
-        added = SetFault(fault, revision)
-        self.all.append(added)
+        injection = Injection(fault, revision)
+        self.injections.append(injection)
         self.notify()
-        return added
+        return injection
 
-    def remove(self, fault: SetFault) -> None:
+    def remove(self, injection: Injection) -> None:
         """Remove a fault, which releases whatever it holds back."""
-        fault.is_removed = True
+        injection.is_removed = True
         self.notify()
 
     def clear(self, requests: Collection[Request]) -> list[str]:
         """Remove all faults; return a message for each of them that never fired."""
-        active = [fault for fault in self.all if not fault.is_removed]
-        for fault in active:
-            self.remove(fault)
-        return [
-            fault.why_not_fired(requests) for fault in active if not fault.hits and not fault.picked
-        ]
+        active = [injection for injection in self.injections if not injection.is_removed]
+        for injection in active:
+            self.remove(injection)
+        unused = [injection for injection in active if injection.was_never_used]
+        return [injection.why_not_fired(requests) for injection in unused]
 
-    def hit(self, fault: SetFault) -> None:
+    def record_hit(self, injection: Injection) -> None:
         """Count that a fault has taken effect."""
-        fault.hits += 1
-        if fault.hits == 1:
+        injection.hits += 1
+        if injection.hits == 1:
             self.notify()
 
     def notify(self) -> None:
@@ -307,44 +321,44 @@ class Faults:
         for listener in self.listeners:
             listener()
 
-    def selecting(self, request: Request, *actions: Action) -> list[SetFault]:
-        """Return the faults with one of these actions that are set and select a request."""
+    def selecting(self, request: Request, *actions: Action) -> list[Injection]:
+        """Return the active injections that have one of these actions and select a request."""
         return [
-            entry
-            for entry in self.all
-            if not entry.is_removed
-            and entry.fault.action in actions
-            and entry.fault.selects(request)
+            injection
+            for injection in self.injections
+            if not injection.is_removed
+            and injection.fault.action in actions
+            and injection.fault.selects(request)
         ]
 
-    def pick(self, request: Request, now: float) -> SetFault | None:
+    def pick(self, request: Request, now: float) -> Injection | None:
         """Count a request for every fault that selects it; return the oldest due one, if any."""
         due = []
-        for entry in self.all:
-            fault = entry.fault
-            if entry.is_removed or not fault.selects(request):
+        for injection in self.injections:
+            fault = injection.fault
+            if injection.is_removed or not fault.selects(request) or not fault.counts(request):
                 continue
-            if fault.is_on_requests or (fault.action == "stale_list" and request.allows_stale):
-                entry.selected += 1
-                has_hits_left = fault.times is None or entry.picked < fault.times
-                if entry.selected >= fault.occurrence and has_hits_left:
-                    due.append(entry)
+            injection.selected_count += 1
+            has_hits_left = fault.times is None or injection.due_count < fault.times
+            if injection.selected_count >= fault.occurrence and has_hits_left:
+                due.append(injection)
         if not due:
             return None
         oldest = due[0]
-        oldest.picked += 1
-        oldest.picked_at = now
+        oldest.due_count += 1
+        oldest.last_due_at = now
         return oldest
 
-    def event_time(self, watch: Request, arrived_at: float) -> float:
+    def delivery_time(self, watch: Request, arrived_at: float) -> float:
         """Return when to deliver a watch event; infinity if it must wait until a fault is removed.
 
         A `stale_list` fault also delays events, counted from the list. Otherwise the watch would
         correct the operator's cache before the operator acts on the stale data.
         """
         times = [arrived_at]
-        for entry in self.selecting(watch, "delay_watch", "stale_list"):
-            start = arrived_at if entry.fault.action == "delay_watch" else entry.picked_at
+        for injection in self.selecting(watch, "delay_watch", "stale_list"):
+            is_stale_list = injection.fault.action == "stale_list"
+            start = injection.last_due_at if is_stale_list else arrived_at
             if start is not None:
-                times.append(start + (entry.fault.seconds or math.inf))
+                times.append(start + (injection.fault.seconds or math.inf))
         return max(times)

@@ -75,15 +75,14 @@ def is_same_cause(attempt: Attempt, other: Attempt) -> bool:
     """
     plan = attempt.plan
     other_plan = other.plan
+    if _comparable_differences(attempt) != _comparable_differences(other):
+        return False
     # `is_terminating` marks a fault that shows the operator a stale, half-finished deletion.
-    if (
-        _comparable_differences(attempt) != _comparable_differences(other)
-        or plan.is_terminating != other_plan.is_terminating
-    ):
+    if plan.is_terminating != other_plan.is_terminating:
         return False
     fail_at_same_step = attempt.step == other.step
     have_same_timing = fail_at_same_step and plan.first == other_plan.first
-    have_same_target = _target(plan) == _target(other_plan)
+    have_same_target = _verb_and_resource(plan) == _verb_and_resource(other_plan)
     if plan.kind == other_plan.kind and (have_same_target or have_same_timing):
         return True
     # An operator that fails only after missing several steps has a bug of its own.
@@ -99,19 +98,19 @@ def _comparable_differences(attempt: Attempt) -> set[Difference]:
     return {replace(difference, message=difference.title) for difference in attempt.differences}
 
 
-def _target(plan: Plan) -> tuple[str, str] | None:
+def _verb_and_resource(plan: Plan) -> tuple[str, str] | None:
     return (plan.fault.verb, plan.fault.resource) if plan.fault else None
 
 
-def of_group(attempts: Sequence[Attempt], start: Start) -> Finding:
+def for_attempts(attempts: Sequence[Attempt], start: Start) -> Finding:
     """Return the finding for attempts with the same cause. It describes the first of them."""
     attempt = attempts[0]
     differences = attempt.differences
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented_lines(differences))
-    names = tuple(str(attempt.plan) for attempt in attempts)
+    plan_names = tuple(str(attempt.plan) for attempt in attempts)
     code = tuple(reproduction(attempt, differences[0], start))
-    return Finding(title(attempt.plan, differences[0]), timeline, code, names)
+    return Finding(title(attempt.plan, differences[0]), timeline, code, plan_names)
 
 
 def title(cause: Plan | str, difference: Difference) -> str:
@@ -119,7 +118,7 @@ def title(cause: Plan | str, difference: Difference) -> str:
     return f"{cause}: {difference.title}"
 
 
-def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
+def for_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
     """Return one finding for each step after which undisturbed runs begin to disagree."""
     findings = []
     reported = [race for race in races if not _has_only_masked_values(race)]
@@ -144,7 +143,7 @@ def _has_only_masked_values(race: Race) -> bool:
     return {value for values in race.values for value in values} == {MASKED}
 
 
-def of_violation(step: int, difference: Difference, steps: Sequence[Step]) -> Finding:
+def for_violation(step: int, difference: Difference, steps: Sequence[Step]) -> Finding:
     """Return the finding for something that goes wrong in an undisturbed run."""
     timeline = (*_headings_up_to(step, steps), "result:", *_indented_lines([difference]))
     return Finding(title("without any fault", difference), timeline)

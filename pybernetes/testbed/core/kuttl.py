@@ -152,20 +152,20 @@ class TestSuite(Struct, frozen=True, rename="camel"):
     ignore_files: tuple[str, ...] = ("README*",)
 
 
-def unused_fields(tree: Any, used: Any, path: str = "") -> Iterator[str]:
-    """Yield the paths of the fields that `tree` has and `used` lacks, such as `commands[0].output`.
+def unused_fields(tree: Any, parsed: Any, path: str = "") -> Iterator[str]:
+    """Yield the paths of the fields that only `tree` has, such as `commands[0].output`.
 
-    `tree` is an object as the user wrote it. `used` is the same object after a round trip through
+    `tree` is an object as the user wrote it. `parsed` is the same object after a round trip through
     one of the classes above, which drop unknown fields.
     """
     if isinstance(tree, list):
         for index, item in enumerate(tree):
-            yield from unused_fields(item, used[index], f"{path}[{index}]")
+            yield from unused_fields(item, parsed[index], f"{path}[{index}]")
     elif isinstance(tree, dict):
         for key, value in tree.items():
             field = f"{path}.{key}" if path else key
-            if key in used:
-                yield from unused_fields(value, used[key], field)
+            if key in parsed:
+                yield from unused_fields(value, parsed[key], field)
             else:
                 yield field
 

@@ -31,7 +31,7 @@ class _Entry:
 
     attempt: Attempt | None = None
     """The latest recorded run. It has only the differences that no undisturbed run has shown."""
-    difference: str = ""
+    first_difference: str = ""
     """A description of that run's first difference; "" if it had none.
 
     It is kept even if a later undisturbed run shows the same difference.
@@ -57,13 +57,13 @@ class Ledger:
     def record(self, attempt: Attempt) -> None:
         """Record a run, unless its fault did not fire and the plan's previous run has differed."""
         entry = self._entries[attempt.plan]
-        if entry.difference and not attempt.has_fired:
+        if entry.first_difference and not attempt.has_fired:
             return
         entry.attempt = self._with_current_differences(attempt)
-        entry.difference = ""
+        entry.first_difference = ""
         if attempt.differences:
             prefix = "the scenario needs the operator; " if attempt.needs_operator else ""
-            entry.difference = prefix + attempt.differences[0].title
+            entry.first_difference = prefix + attempt.differences[0].title
 
     def record_repetition(self, repetition: Attempt) -> None:
         """Confirm a suspect if the repeated run shares a symptom with it.
@@ -98,7 +98,7 @@ class Ledger:
     def suspect(self, plan: Plan) -> Attempt | None:
         """Return a plan's run if it differed after its fault, and belongs to no finding."""
         entry = self._entries[plan]
-        is_suspect = entry.attempt and entry.attempt.has_fired and entry.difference
+        is_suspect = entry.attempt and entry.attempt.has_fired and entry.first_difference
         return entry.attempt if is_suspect and plan not in self._failed_plans() else None
 
     def groups(self) -> list[list[Attempt]]:
@@ -112,10 +112,10 @@ class Ledger:
             attempt = entry.attempt
             if not (attempt and attempt.has_fired and attempt.differences):
                 continue
-            alike = (
+            same_cause_groups = (
                 group for group in groups if any(is_same_cause(attempt, other) for other in group)
             )
-            if group := next(alike, None):
+            if group := next(same_cause_groups, None):
                 group.append(attempt)
             elif entry.is_confirmed:
                 groups.append([attempt])
@@ -135,14 +135,14 @@ class Ledger:
 def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
     """Derive a plan's outcome. `has_failed` says that its attempt belongs to a finding."""
     attempt = entry.attempt
-    details = [entry.difference, entry.error]
+    details = [entry.first_difference, entry.error]
     result = Result(str(plan), Outcome.FAILED, duration_s=attempt.duration_s if attempt else 0)
     if has_failed:
         return result
     is_suspect = False
     if attempt is None or not attempt.has_fired:
         outcome = Outcome.NOT_FIRED if entry.is_finished else Outcome.NOT_RUN
-    elif not entry.difference:
+    elif not entry.first_difference:
         outcome = Outcome.PASSED
     else:
         outcome = Outcome.UNCONFIRMED

@@ -33,15 +33,15 @@ from .faults import Action, Fault
 from .history import Change
 from .reference import Difference
 from .report import Step
-from .requests import STREAMS, Request
+from .requests import STREAM_SUBRESOURCES, Request
 from .states import VOLATILE_RESOURCES, State, masked_name
 
-_WRITE = "a write that the operator makes in every run"
+_NEEDS_A_WRITE = "a write that the operator makes in every run"
 KINDS = {
-    "kill": _WRITE,
-    "fail": _WRITE,
+    "kill": _NEEDS_A_WRITE,
+    "fail": _NEEDS_A_WRITE,
     "downtime": "a step that changes an object",
-    "lost-response": _WRITE,
+    "lost-response": _NEEDS_A_WRITE,
     "stale-view": "a streaming list, or one with resourceVersion=0, of a resource that changes",
     "conflict": "an update or a patch that has a resourceVersion",
     "failed-read": "a get or a list that does not go through an informer's cache",
@@ -55,7 +55,7 @@ SPAN_STEPS_MAX = 3
 """The most consecutive steps that the operator misses in one plan."""
 READS_MAX = 2
 """How many of the same reads in one step get a plan."""
-URGENT_ALIKE_MAX = 3
+SIMILAR_URGENT_PLANS_MAX = 3
 """How many similar plans, such as one failed write for different objects, may count as urgent."""
 UNDISTURBED = "undisturbed runs"
 """The name that selects only the runs without faults, where a plan's name is expected."""
@@ -102,7 +102,7 @@ class Activity:
     """What was done to the operator, and when, by `time.monotonic`."""
 
     @property
-    def changed(self) -> frozenset[str]:
+    def changed_resources(self) -> frozenset[str]:
         """The resources of the objects that anybody changed."""
         return frozenset(change.key.resource for change in self.changes)
 
@@ -114,7 +114,7 @@ class Activity:
         ]
 
     @property
-    def terminating(self) -> dict[str, int]:
+    def terminating_revisions(self) -> dict[str, int]:
         """By resource, the first revision at which an object waited for its finalizers."""
         # Later entries overwrite earlier ones, so reversing keeps the first revision. A deletion
         # that leaves a `new` object is waiting for finalizers.
@@ -215,43 +215,45 @@ def is_compared_write(request: Request) -> bool:
 
 
 def plans_of(
-    runs: Sequence[Sequence[Activity]], stable: frozenset[str], custom: Collection[str] = ()
+    runs: Sequence[Sequence[Activity]],
+    stable_words: frozenset[str],
+    custom_resources: Collection[str] = (),
 ) -> list[Plan]:
     """Return the plans for some undisturbed runs, most promising first.
 
-    `stable` has the words of object names that are not generated, and `custom` the custom
-    resources. Urgent plans come first. Plans that are alike, such as failures of the same write for
-    ten objects, take turns with all others, so that a time limit cuts off repetitions.
+    `stable_words` are the words of object names that are not generated. Urgent plans come first.
+    Similar plans, such as failures of the same write for ten objects, form a group. The groups take
+    turns, so that a time limit cuts off repetitions.
     """
-    alike_counts: Counter[tuple[object, ...]] = Counter()
+    count_by_group: Counter[tuple[object, ...]] = Counter()
     ranks = {}
-    for plan in (*_plans_for_requests(runs, stable), *_plans_for_steps(runs)):
-        urgency = _urgency(plan, custom, has_deletions=bool(runs[0][plan.first].deletions))
-        # Plans are alike if their `likeness` is equal. A downtime has no fault, so its first step
-        # serves as its target.
+    for plan in (*_plans_for_requests(runs, stable_words), *_plans_for_steps(runs)):
+        has_deletions = bool(runs[0][plan.first].deletions)
+        urgency = _urgency(plan, custom_resources, has_deletions=has_deletions)
+        # A downtime has no fault, so its first step serves as its target.
         target = (plan.fault.verb, plan.fault.resource) if plan.fault else plan.first
         extra_steps = plan.last - plan.first
-        likeness = (plan.kind, target, extra_steps, plan.is_terminating, urgency)
-        alike_counts[likeness] += 1
-        if alike_counts[likeness] > URGENT_ALIKE_MAX:
+        group = (plan.kind, target, extra_steps, plan.is_terminating, urgency)
+        count_by_group[group] += 1
+        if count_by_group[group] > SIMILAR_URGENT_PLANS_MAX:
             urgency = _ORDINARY
-        # The first plan of each likeness runs in turn 1, the second in turn 2, and so on. A plan
+        # The first plan of each group runs in turn 1, the second in turn 2, and so on. A plan
         # that spans three steps waits one more turn.
-        turn = alike_counts[likeness] + extra_steps // 2
+        turn = count_by_group[group] + extra_steps // 2
         ranks[plan] = (-urgency, turn, list(KINDS).index(plan.kind))
     return sorted(ranks, key=lambda plan: ranks[plan])
 
 
-def _urgency(plan: Plan, custom: Collection[str], *, has_deletions: bool) -> int:
+def _urgency(plan: Plan, custom_resources: Collection[str], *, has_deletions: bool) -> int:
     """Rate a plan. Downtimes, and faults around deletions and custom resources, are urgent."""
     fault = plan.fault
     if fault is None or fault.verb.startswith("delete"):
         return _MOST_URGENT
     resource, _, _subresource = fault.resource.partition("/")
-    if fault.is_on_requests:
-        return _URGENT if resource in custom or has_deletions else _ORDINARY
+    if fault.selects_by_verb:
+        return _URGENT if resource in custom_resources or has_deletions else _ORDINARY
     # What remains are late watches and stale views.
-    return _MOST_URGENT if resource in custom else _ORDINARY
+    return _MOST_URGENT if resource in custom_resources else _ORDINARY
 
 
 def select_by_name(plans: Sequence[Plan], patterns: Sequence[str]) -> list[Plan]:
@@ -279,11 +281,11 @@ def shard_of(plan: Plan, shards: int, namespace: str) -> int:
 
 
 def _plans_for_requests(
-    runs: Sequence[Sequence[Activity]], stable: frozenset[str]
+    runs: Sequence[Sequence[Activity]], stable_words: frozenset[str]
 ) -> Iterator[Plan]:
     """Yield the plans for the requests that every run makes, in whatever order."""
     for step, activities in enumerate(zip(*runs, strict=True)):
-        sites_by_run = [_fault_sites(activity.requests, stable) for activity in activities]
+        sites_by_run = [_fault_sites(activity.requests, stable_words) for activity in activities]
         for site in sites_by_run[0]:
             if all(site in sites for sites in sites_by_run):
                 effect = _REQUEST_FAULTS[site.kind]
@@ -296,7 +298,7 @@ def _plans_for_requests(
 
 def _kinds_for(request: Request) -> tuple[str, ...]:
     """Return the kinds of plan that can disturb a request."""
-    if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAMS:
+    if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAM_SUBRESOURCES:
         return ()
     if request.changed:  # a write that succeeded and was not a no-op
         kinds = ("kill", "fail", "lost-response")
@@ -306,13 +308,15 @@ def _kinds_for(request: Request) -> tuple[str, ...]:
     return ()
 
 
-def _fault_sites(requests: Sequence[Request], stable: frozenset[str]) -> dict[_FaultSite, int]:
+def _fault_sites(
+    requests: Sequence[Request], stable_words: frozenset[str]
+) -> dict[_FaultSite, int]:
     """Return the requests of one step of one run that a plan can disturb.
 
     Each maps to the `Fault.occurrence` that hits it: its position among the requests that its
     selector matches, counted from 1.
     """
-    numbers: Counter[Fault] = Counter()
+    count_by_selector: Counter[Fault] = Counter()
     occurrences: dict[_FaultSite, int] = {}
     for index, request in enumerate(requests):
         if not (kinds := _kinds_for(request)):
@@ -323,14 +327,14 @@ def _fault_sites(requests: Sequence[Request], stable: frozenset[str]) -> dict[_F
             "fail",  # the caller replaces the action
             verb=request.verb,
             resource=request.target,
-            name=masked_name(name, stable),
-            namespace=masked_name(request.namespace, stable),
+            name=masked_name(name, stable_words),
+            namespace=masked_name(request.namespace, stable_words),
         )
-        numbers[selector] += 1
-        if request.is_write or numbers[selector] <= READS_MAX:
+        count_by_selector[selector] += 1
+        if request.is_write or count_by_selector[selector] <= READS_MAX:
             occurrence = sum(map(selector.selects, requests[: index + 1]))
             for kind in kinds:
-                occurrences[_FaultSite(kind, selector, numbers[selector])] = occurrence
+                occurrences[_FaultSite(kind, selector, count_by_selector[selector])] = occurrence
     return occurrences
 
 
@@ -338,26 +342,28 @@ def _plans_for_steps(runs: Sequence[Sequence[Activity]]) -> Iterator[Plan]:
     """Yield the plans that last for whole steps: late watches, downtimes and stale views."""
     first_run = runs[0]
     requests = [request for activity in first_run for request in activity.requests]
-    watched = {request.target for request in requests if request.verb == "watch"}
-    listed = watched | {request.target for request in requests if request.verb == "list"}
+    watched_resources = {request.target for request in requests if request.verb == "watch"}
+    listed_resources = {request.target for request in requests if request.verb in ("list", "watch")}
     # An informer's first list may return outdated objects, so these can get a stale view.
-    cached = {request.target for request in requests if request.allows_stale}
+    cached_resources = {request.target for request in requests if request.allows_stale}
     # For each step, the resources that it changes in every run.
-    changed = [
-        frozenset.intersection(*(activity.changed for activity in activities))
+    changed_by_step = [
+        frozenset.intersection(*(activity.changed_resources for activity in activities))
         for activities in zip(*runs, strict=True)
     ]
-    for first in range(1, len(changed)):
-        lasting_changes = changed[first] - _transient_resources([first_run[first]])
-        for resource in sorted(watched & lasting_changes):
+    for first in range(1, len(changed_by_step)):
+        lasting_changes = changed_by_step[first] - _transient_resources([first_run[first]])
+        for resource in sorted(watched_resources & lasting_changes):
             yield Plan("late-watch", first, first, Fault("delay_watch", resource=resource))
-        for last in range(first, min(first + SPAN_STEPS_MAX, len(changed))):
-            would_miss_objects = bool(listed & _transient_resources(first_run[first : last + 1]))
-            if changed[first] and changed[last] and not would_miss_objects:
+        for last in range(first, min(first + SPAN_STEPS_MAX, len(changed_by_step))):
+            transient = _transient_resources(first_run[first : last + 1])
+            would_miss_objects = bool(listed_resources & transient)
+            if changed_by_step[first] and changed_by_step[last] and not would_miss_objects:
                 yield Plan("downtime", first, last)
-            for resource in sorted(cached & changed[first] & changed[last]):
+            changed_at_both_ends = changed_by_step[first] & changed_by_step[last]
+            for resource in sorted(cached_resources & changed_at_both_ends):
                 fault = Fault("stale_list", resource=resource)
-                if last > first and resource in first_run[first].terminating:
+                if last > first and resource in first_run[first].terminating_revisions:
                     yield Plan("stale-view", first, last, fault, is_terminating=True)
                 yield Plan("stale-view", first, last, fault)
 

@@ -123,7 +123,10 @@ class Race:
 
 def prominence(item: Difference | Race) -> tuple[bool, ...]:
     """Sort whole objects before fields, a Namespace before its contents, and metadata last."""
-    return bool(item.path), item.path[:1] == ("metadata",), item.key.kind != "Namespace"
+    is_field = bool(item.path)
+    is_metadata = item.path[:1] == ("metadata",)
+    is_namespace = item.key.kind == "Namespace"
+    return is_field, is_metadata, not is_namespace
 
 
 def _format_variants(variants: Sequence[tuple[str, ...]]) -> list[str]:
@@ -150,27 +153,29 @@ class _Group:
 class Reference:
     """The expected state after each step.
 
-    Each run is the list of its states; it may end early. `start` has the snapshot's objects. The
-    first `together` runs were simultaneous, so they may share a value that depends on the time.
+    Each run is the list of its states; it may end early. The first `simultaneous_runs` may share a
+    value that depends on the time.
     """
 
     def __init__(
         self,
-        start: Mapping[Key, Json],
+        initial_objects: Mapping[Key, Json],
         runs: Sequence[Sequence[State]],
         ignores: Ignores,
-        together: int = 1,
+        simultaneous_runs: int = 1,
     ) -> None:
-        self._initial_objects = start
+        self._initial_objects = initial_objects
         self._runs = runs
         self._ignores = ignores
         runs_per_word = Counter(word for run in runs for word in run[-1].words)
         shared_words = {word for word, count in runs_per_word.items() if count > 1}
-        initial_words = {word for key in start for word in words_of(f"{key.namespace} {key.name}")}
-        self.stable = frozenset(shared_words | initial_words)
+        initial_words = {
+            word for key in initial_objects for word in words_of(f"{key.namespace} {key.name}")
+        }
+        self.stable_words = frozenset(shared_words | initial_words)
         """The words that names have in more than one run; all others are generated."""
         self._written_initial_keys = {
-            key for run in runs for key in run[-1].changed if key in start
+            key for run in runs for key in run[-1].changed if key in initial_objects
         }
         """The objects of the snapshot that any undisturbed run has written."""
         self._views = [
@@ -180,7 +185,7 @@ class Reference:
         """For each step, the view of each run that got so far."""
         disagreements = list(self._disagreements())
         self._random_fields = {
-            (race.key, race.path) for race in disagreements if _is_random(race, together)
+            (race.key, race.path) for race in disagreements if _is_random(race, simultaneous_runs)
         }
         self.races: dict[tuple[Key, Path], Race] = {}
         """The first disagreement on each field that is not random."""
@@ -193,18 +198,18 @@ class Reference:
         if key in self._initial_objects:
             return key
         return key._replace(
-            namespace=masked_name(key.namespace, self.stable),
-            name=masked_name(key.name, self.stable),
+            namespace=masked_name(key.namespace, self.stable_words),
+            name=masked_name(key.name, self.stable_words),
         )
 
-    def _view(self, state: State, from_start: Collection[Key]) -> dict[Key, _Group]:
+    def _view(self, state: State, initial_keys: Collection[Key]) -> dict[Key, _Group]:
         """Group the objects that a run has written by masked key.
 
-        The keys in `from_start` are included even if the run has not written them. They then have
+        The keys in `initial_keys` are included even if the run has not written them. They then have
         their content from the snapshot.
         """
-        generated_words = state.words - self.stable
-        objects: dict[Key, Json | None] = {key: self._initial_objects[key] for key in from_start}
+        generated_words = state.words - self.stable_words
+        objects: dict[Key, Json | None] = {key: self._initial_objects[key] for key in initial_keys}
         objects.update(state.changed)
         groups: dict[Key, _Group] = {}
         for key, obj in objects.items():
@@ -232,12 +237,12 @@ class Reference:
                         yield Race(step, key, path, values)
 
     def differences(
-        self, state: State, step: int, previous: int, has_hidden_steps: bool = False
+        self, state: State, step: int, last_compared_step: int, has_hidden_steps: bool = False
     ) -> list[Difference]:
         """Return how a run's state after `step` differs, the most telling difference first.
 
-        The run was last compared after step `previous`. `has_hidden_steps` says that its operator
-        was down for several steps, and so never saw the result of one of them.
+        `has_hidden_steps` says that its operator was down for several steps, and so never saw the
+        result of one of them.
         """
         # An object that only this run has written is expected to be as in the snapshot.
         only_written_here = {
@@ -246,7 +251,7 @@ class Reference:
         unchanged = self._view(State({}), only_written_here)
         views = [view | unchanged for view in self._views[step]]
         actual = self._view(state, self._written_initial_keys)
-        unexpected_deletions = self._unexpected_deletions(state, step, previous)
+        unexpected_deletions = self._unexpected_deletions(state, step, last_compared_step)
         differences: list[Difference] = []
         for key in sorted({key for view in (*views, actual) for key in view}):
             expected_groups = [view.get(key, _Group()) for view in views]
@@ -263,22 +268,22 @@ class Reference:
             differences = _without_cleared_conditions(differences)
         return sorted(differences, key=prominence)
 
-    def _unexpected_deletions(self, state: State, step: int, previous: int) -> set[Key]:
-        """Return what a run has deleted since step `previous`, but no undisturbed run has."""
+    def _unexpected_deletions(self, state: State, step: int, last_compared_step: int) -> set[Key]:
+        """Return what a run has deleted since its last comparison, but no undisturbed run has."""
         expected: set[Key] = set()
         for run in self._runs:
-            for later_state in run[previous + 1 : step + 1]:
+            for later_state in run[last_compared_step + 1 : step + 1]:
                 expected.update(map(self._masked_key, later_state.deleted))
         return set(map(self._masked_key, state.deleted)) - expected
 
     def _field_differences(
-        self, key: Key, group: _Group, references: list[_Group]
+        self, key: Key, group: _Group, samples: list[_Group]
     ) -> Iterator[Difference]:
-        """Yield the fields in which a group differs from the equally large `references`."""
+        """Yield the fields in which a group differs from the equally large `samples`."""
         # If only one run had these objects, any of their fields may be random.
-        has_single_sample = len(references) == 1 and (key, _OBJECT_COUNT) in self.races
-        for path in dict.fromkeys((*references[0].fields, *group.fields)):
-            expected = references[0].fields.get(path, ())
+        has_single_sample = len(samples) == 1 and (key, _OBJECT_COUNT) in self.races
+        for path in dict.fromkeys((*samples[0].fields, *group.fields)):
+            expected = samples[0].fields.get(path, ())
             values = group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
@@ -289,8 +294,8 @@ class Reference:
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
                 continue  # no client would wait longer than in an undisturbed run
             if (key, path) in self._random_fields or has_single_sample:
-                # Only the number of values is required, and those that all references share.
-                lacking = _common_values(references, path) - Counter(values)
+                # Only the number of values is required, and those that all samples share.
+                lacking = _common_values(samples, path) - Counter(values)
                 if not lacking and len(values) == len(expected):
                     continue
                 if not lacking and len(values) < len(expected):
@@ -351,16 +356,16 @@ def _without_cleared_conditions(differences: Sequence[Difference]) -> list[Diffe
     return [difference for difference in differences if not is_in_cleared_condition(difference)]
 
 
-def _is_random(race: Race, together: int) -> bool:
+def _is_random(race: Race, simultaneous_runs: int) -> bool:
     """Return whether every run has a value of its own for a field.
 
-    The first `together` runs count as one if they agree, since the value may depend on the time.
+    The first `simultaneous_runs` count as one if they agree: the value may depend on the time.
     """
     if race.path == _OBJECT_COUNT:
         return False
     variants = race.values
-    if len(set(variants[:together])) == 1:
-        variants = variants[together - 1 :]  # keep only one of the simultaneous runs
+    if len(set(variants[:simultaneous_runs])) == 1:
+        variants = variants[simultaneous_runs - 1 :]  # keep only one of the simultaneous runs
     are_distinct = len(set(variants)) == len(variants)
     are_equally_long = len({len(values) for values in variants}) == 1
     are_enumerated = all(_ENUMERATED.fullmatch(value) for values in variants for value in values)

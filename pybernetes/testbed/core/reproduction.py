@@ -38,7 +38,7 @@ from .reference import Difference
 from .states import MASK, Key, Path, is_observed_generation
 
 SETTLE = "pyb.settle()"
-_FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
+_IMPORTED_FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
 """The functions whose module the test must import if it calls them."""
 
 
@@ -60,7 +60,7 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     of the name, and its `path` names the field.
     """
     lines = [*start.code]
-    if any("pods" in activity.changed for activity in attempt.activities):
+    if any("pods" in activity.changed_resources for activity in attempt.activities):
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
     objects_code = _objects_expression(difference.key, start.namespace)
     uids_code = f'{{each["metadata"]["uid"] for each in {objects_code}}}'
@@ -86,20 +86,20 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
         is_last_correct_step = number == attempt.previous
         save_uids = [f"uids = {uids_code}"] if is_last_correct_step and is_recreated else []
         if number == plan.last:
-            lines += _last_step(attempt, step_lines, save_uids, start.namespace)
+            lines += _last_step_lines(attempt, step_lines, save_uids, start.namespace)
         else:
-            lines += [*step_lines, SETTLE, *_wait_for_probes(activity), *save_uids]
+            lines += [*step_lines, SETTLE, *_probe_wait_lines(activity), *save_uids]
     if is_recreated:
         lines.append(f"assert {uids_code} == uids")
     else:
-        lines += _assertion(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
+        lines += _assertion_lines(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
     return _imports_for(lines) + lines
 
 
 def _imports_for(lines: list[str]) -> list[str]:
     """Return the import statements that these lines of code need."""
     imports = []
-    for function in _FUNCTIONS:
+    for function in _IMPORTED_FUNCTIONS:
         if any(f"{function}(" in line for line in lines):
             module, _, _ = function.partition(".")
             imports.append(f"import {module}")
@@ -115,7 +115,7 @@ def _fault_statement(attempt: Attempt, namespace: str) -> str:
     return "operator.kill()"
 
 
-def _wait_for_probes(activity: Activity) -> list[str]:
+def _probe_wait_lines(activity: Activity) -> list[str]:
     """Return the lines that wait out the initialDelaySeconds of a step's pods.
 
     `pybernetes explore` skips these delays, but a test does not.
@@ -132,7 +132,7 @@ def _wait_for_probes(activity: Activity) -> list[str]:
     return [f"time.sleep({max(delays)})  # initialDelaySeconds", SETTLE] if any(delays) else []
 
 
-def _last_step(
+def _last_step_lines(
     attempt: Attempt, step_lines: list[str], save_uids: list[str], namespace: str
 ) -> Iterator[str]:
     """Yield the lines of a fault's last step, and then the lines that end the fault.
@@ -155,17 +155,17 @@ def _last_step(
         yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
     yield from step_lines
     if kind == "stale-view":
-        yield from (SETTLE, *_wait_for_probes(attempt.activities[attempt.plan.last]))
+        yield from (SETTLE, *_probe_wait_lines(attempt.activities[attempt.plan.last]))
         yield from (*save_uids, *restart, let_operator_act, "fault.remove()", SETTLE)
         return
     if not attempt.blocked_s:
-        yield from _end_of_fault(attempt, restart, let_operator_act)
+        yield from _end_of_fault_lines(attempt, restart, let_operator_act)
     if kind == "conflict":
-        yield from _conflicting_write(attempt, namespace)
+        yield from _conflicting_write_lines(attempt, namespace)
     yield from (SETTLE, *save_uids)
 
 
-def _end_of_fault(attempt: Attempt, restart: list[str], let_operator_act: str) -> list[str]:
+def _end_of_fault_lines(attempt: Attempt, restart: list[str], let_operator_act: str) -> list[str]:
     """Return the lines that end a fault after its last step, or wait until it has fired."""
     if attempt.plan.kind == "late-watch":
         return [let_operator_act, "fault.remove()"]
@@ -174,7 +174,7 @@ def _end_of_fault(attempt: Attempt, restart: list[str], let_operator_act: str) -
     return ["fault.wait()", *restart] if attempt.has_restarted else ["fault.wait()"]
 
 
-def _conflicting_write(attempt: Attempt, namespace: str) -> Iterator[str]:
+def _conflicting_write_lines(attempt: Attempt, namespace: str) -> Iterator[str]:
     """Yield the change by another client that belongs to a conflict."""
     fault = attempt.plan.fault
     assert fault is not None
@@ -213,7 +213,7 @@ def _objects_expression(key: Key, namespace: str) -> str:
     return f"[o for o in {listed} if {test}]"
 
 
-def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[str]:
+def _assertion_lines(difference: Difference, namespace: str, timeout_s: int) -> list[str]:
     """Return the lines that fail if the difference is still there after `timeout_s`."""
     key = difference.key
     if difference.type == "invariant":
@@ -223,7 +223,7 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
     resource = json.dumps(key.resource)
     name = json.dumps(key.name)
     awaited_event = {"missing": "create", "extra": "delete"}.get(difference.type)
-    predicate = "" if awaited_event else _predicate(difference)
+    predicate = "" if awaited_event else _predicate_code(difference)
     # One object, cluster-scoped or in the test's namespace: the fixture can wait for it.
     if "*" not in key.name and key.namespace in ("", namespace):
         until = f'"{awaited_event}"' if awaited_event else f"lambda o: {predicate}"
@@ -246,7 +246,7 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
     ]
 
 
-def _predicate(difference: Difference) -> str:
+def _predicate_code(difference: Difference) -> str:
     """Return a condition on the object `o` that holds without the fault, and fails with it.
 
     An example is `o.get("spec", {}).get("replicas") == 3`.

@@ -17,7 +17,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 WRITE_VERBS: Final = ("create", "update", "patch", "delete", "deletecollection")
 VERBS: Final = ("get", "list", "watch", *WRITE_VERBS)
-STREAMS: Final = ("exec", "attach", "portforward")
+STREAM_SUBRESOURCES: Final = ("exec", "attach", "portforward")
 """The subresources that need the verb `create`, whatever the HTTP method."""
 SUBRESOURCES: Final = (
     "status",
@@ -31,10 +31,10 @@ SUBRESOURCES: Final = (
     "token",
     "log",
     "proxy",
-    *STREAMS,
+    *STREAM_SUBRESOURCES,
 )
 
-RANDOM: Final = "?????"
+RANDOM_SUFFIX: Final = "?????"
 """The pattern for the suffix that the API server appends to a `generateName`."""
 
 REQUESTS_MAX: Final = 20_000
@@ -48,7 +48,7 @@ recorded.
 SUMMARY_MAX: Final = 20
 """How many distinct requests `summary` lists."""
 
-HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
+HEARTBEAT_RESOURCES: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
 """The resources that an idle operator keeps writing, for leader election."""
 ELECTION_S_MAX: Final = 300
 """The longest duration of a leader's Lease; OpenShift's operators use up to 270 s."""
@@ -95,7 +95,7 @@ class Request:
     @property
     def stable_name(self) -> str:
         """The name as a pattern that is the same in every run: `web-?????` for `web-x7k2p`."""
-        return self.generate_name + RANDOM if self.generate_name else self.name
+        return self.generate_name + RANDOM_SUFFIX if self.generate_name else self.name
 
     @property
     def full_name(self) -> str:
@@ -111,7 +111,7 @@ class Request:
     @property
     def is_heartbeat(self) -> bool:
         """Whether it belongs to leader election, which continues in an idle operator."""
-        return self.resource in HEARTBEATS
+        return self.resource in HEARTBEAT_RESOURCES
 
     def __str__(self) -> str:
         text = " ".join(filter(None, (self.verb, self.target, self.full_name)))
@@ -137,9 +137,9 @@ class RequestLog:
         """
         self._early_claims: set[tuple[str, str]] = set()
         """The namespace and name of each claim made before a process listed or watched."""
-        self._counts: Counter[tuple[str, ...]] = Counter()
+        self._occurrence_counts: Counter[tuple[str, ...]] = Counter()
         """The occurrences by verb, target, namespace and name."""
-        self._verbs: dict[tuple[str, str], set[str]] = {}
+        self._rbac_verbs: dict[tuple[str, str], set[str]] = {}
         """The RBAC verbs that were needed, by API group and resource."""
 
     def count(self, request: Request) -> tuple[int, int]:
@@ -148,13 +148,13 @@ class RequestLog:
         The first counts the exact name (`web-x7k2p`), and the second the pattern (`web-?????`). The
         caller chooses later, because only the response may show that the name was generated.
         """
-        if len(self._counts) >= COUNTERS_MAX:
-            self._counts.clear()
+        if len(self._occurrence_counts) >= COUNTERS_MAX:
+            self._occurrence_counts.clear()
         scope = (request.verb, request.target, request.namespace)
         by_name = (*scope, request.name)
-        by_prefix = (*scope, request.name[: -len(RANDOM)] + RANDOM)
-        self._counts.update({by_name, by_prefix})  # a set, since the two can be equal
-        return self._counts[by_name], self._counts[by_prefix]
+        by_prefix = (*scope, request.name[: -len(RANDOM_SUFFIX)] + RANDOM_SUFFIX)
+        self._occurrence_counts.update({by_name, by_prefix})  # a set, since the two can be equal
+        return self._occurrence_counts[by_name], self._occurrence_counts[by_prefix]
 
     def note_revision(self, request: Request, revision: int) -> None:
         """Note a resourceVersion in a response or a watch event."""
@@ -175,11 +175,11 @@ class RequestLog:
             self.claims[request.target, request.namespace, request.name] = request
             if is_starting:
                 self._early_claims.add((request.namespace, request.name))
-        if request.resource and request.verb and len(self._verbs) < COUNTERS_MAX:
+        if request.resource and request.verb and len(self._rbac_verbs) < COUNTERS_MAX:
             resource = "/".join(filter(None, (request.resource, request.subresource)))
-            verbs = self._verbs.setdefault((request.group, resource), set())
+            verbs = self._rbac_verbs.setdefault((request.group, resource), set())
             verbs.add(request.verb)
-            if has_created or request.subresource in STREAMS:  # an apply can create too
+            if has_created or request.subresource in STREAM_SUBRESOURCES:  # an apply can create too
                 verbs.add("create")
 
     def is_leader_election(self, lease: Json, process_names: Iterable[str]) -> bool:
@@ -191,25 +191,25 @@ class RequestLog:
         metadata = lease["metadata"]
         spec = lease.get("spec") or {}
         holder = spec.get("holderIdentity") or ""
-        names = "|".join(map(re.escape, filter(None, process_names)))
+        any_name = "|".join(map(re.escape, filter(None, process_names)))
         # This matches `NAME`, `NAME-suffix`, `NAME_suffix` and `anything_UUID`.
-        names_process = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
+        holder_is_a_process = re.fullmatch(rf"({any_name})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
         is_brief = (spec.get("leaseDurationSeconds") or 0) <= ELECTION_S_MAX
         is_early = (metadata["namespace"], metadata["name"]) in self._early_claims
-        return bool(holder) and (is_early or (is_brief and bool(names_process)))
+        return bool(holder) and (is_early or (is_brief and bool(holder_is_a_process)))
 
     def clear(self) -> None:
         """Forget all requests, and count occurrences from 1 again."""
         self.requests.clear()
         self.total = 0
-        self._counts.clear()
-        self._verbs.clear()
+        self._occurrence_counts.clear()
+        self._rbac_verbs.clear()
 
     def rules(self) -> list[Json]:
         """Return the RBAC rules that allow the requests for resources: one rule per resource."""
         return [
             {"apiGroups": [group], "resources": [resource], "verbs": sorted(verbs, key=VERBS.index)}
-            for (group, resource), verbs in sorted(self._verbs.items())
+            for (group, resource), verbs in sorted(self._rbac_verbs.items())
         ]
 
 
@@ -220,8 +220,8 @@ def summary(requests: Iterable[Request], *, with_names: bool = False) -> str:
         for request in requests
         if request.resource
     )
-    distinct = list(dict.fromkeys(texts))
-    if not distinct:
+    distinct_texts = list(dict.fromkeys(texts))
+    if not distinct_texts:
         return "none"
-    more = ", ..." if len(distinct) > SUMMARY_MAX else ""
-    return ", ".join(distinct[:SUMMARY_MAX]) + more
+    more = ", ..." if len(distinct_texts) > SUMMARY_MAX else ""
+    return ", ".join(distinct_texts[:SUMMARY_MAX]) + more

@@ -20,7 +20,7 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
-from .requests import HEARTBEATS
+from .requests import HEARTBEAT_RESOURCES
 
 Path = tuple[str | tuple[str, ...], ...]
 """The path of a field.
@@ -39,7 +39,9 @@ MASKED = f'"{MASK}"'
 CURRENT = "current"
 OUTDATED = "outdated"
 
-VOLATILE_RESOURCES = frozenset((*HEARTBEATS, "events", "ipaddresses", "controllerrevisions"))
+VOLATILE_RESOURCES = frozenset(
+    (*HEARTBEAT_RESOURCES, "events", "ipaddresses", "controllerrevisions")
+)
 """The resources that are never compared: they record history, liveness or an allocation."""
 
 _DERIVED_FROM = {
@@ -50,7 +52,7 @@ _DERIVED_FROM = {
 }
 """The kinds that a built-in controller derives from an owner, which is compared instead."""
 
-_GENERATIONS = "*:status.*bservedGeneration"
+_IGNORE_GENERATIONS = "*:status.*bservedGeneration"
 """The ignore pattern for all observed generations, since some refer to other objects.
 
 `_compute_fields` makes an exception for an object's own observedGeneration.
@@ -71,7 +73,7 @@ _BUILT_IN_IGNORES = (
     "*:metadata.annotations.deprecated.daemonset.template.generation",
     "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
     "*:metadata.annotations.*/last-*-configuration",  # copies of other fields, by kubectl and kopf
-    _GENERATIONS,
+    _IGNORE_GENERATIONS,
     "*:status.*esourceVersion",
     "deployments.apps:status",
     "replicasets.apps:status",
@@ -103,7 +105,7 @@ _ALWAYS_DIFFERENT = re.compile(
     r"|(?<=kube-api-access-)[a-z0-9]{5}"  # the suffix of a pod's token volume
 )
 """Matches the parts of a text that differ between any two runs."""
-_ABNORMAL = re.compile(
+_ABNORMAL_CONDITION_TYPE = re.compile(
     "Degraded|Error|Fail|Stalled|Progress|Pending|Reconciling|Updating|Upgrading"
 )
 """Matches the condition types for which False is treated as absent.
@@ -111,7 +113,7 @@ _ABNORMAL = re.compile(
 `Degraded=False`, for example, may only show that the condition was True earlier in this run.
 """
 _WORD = re.compile(r"[A-Za-z0-9]+")
-_IGNORE = re.compile(r"(?P<kind>[\w.*-]+)(?:/(?P<name>[^:\s]+))?(?::(?P<field>\S+))?")
+_IGNORE_SYNTAX = re.compile(r"(?P<kind>[\w.*-]+)(?:/(?P<name>[^:\s]+))?(?::(?P<field>\S+))?")
 _ITEM_KEYS = ("name", "type")
 """The fields that identify an item of a list."""
 _NO_MASK: Callable[[str], str] = str
@@ -168,13 +170,13 @@ def words_of(text: str) -> list[str]:
     return _WORD.findall(text)
 
 
-def masked_name(name: str, stable: frozenset[str]) -> str:
-    """Return a name as a shell pattern, in which `*` replaces each word not in `stable`.
+def masked_name(name: str, stable_words: frozenset[str]) -> str:
+    """Return a name as a shell pattern, in which `*` replaces each word not in `stable_words`.
 
     For example, `web-x7k2p` becomes `web-*` if only `web` is stable.
     """
     name = _ALWAYS_DIFFERENT.sub("*", name)
-    return _WORD.sub(lambda word: word.group() if word.group() in stable else "*", name)
+    return _WORD.sub(lambda word: word.group() if word.group() in stable_words else "*", name)
 
 
 def _mask(random_words: frozenset[str], text: str) -> str:
@@ -196,11 +198,11 @@ def _glob(pattern: str, suffix: str = "", flags: int = 0) -> re.Pattern[str]:
     return re.compile(re.escape(pattern).replace(r"\*", ".*") + suffix, flags)
 
 
-class _Ignore:
+class _IgnoreRule:
     """One parsed pattern of the form KIND[/NAME][:FIELD]."""
 
     def __init__(self, text: str) -> None:
-        if (match := _IGNORE.fullmatch(text)) is None:
+        if (match := _IGNORE_SYNTAX.fullmatch(text)) is None:
             raise ValueError(
                 f"ignore: Invalid value: {text!r}: must be KIND[/NAME][:FIELD], such as"
                 " Secret/db:data.password or *:status.lastSeen"
@@ -221,7 +223,7 @@ class Ignores:
     """The objects and fields that are not compared. Raises ValueError for an invalid pattern."""
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
-        self._rules = [_Ignore(text) for text in (*patterns, *_BUILT_IN_IGNORES)]
+        self._rules = [_IgnoreRule(text) for text in (*patterns, *_BUILT_IN_IGNORES)]
         self._cache: dict[tuple[int, object], tuple[Json, Fields]] = {}
         """The results of `fields`, by the object's `id` and the masked words.
 
@@ -232,14 +234,14 @@ class Ignores:
 
     def add(self, pattern: str) -> None:
         """Ignore more from now on."""
-        self._rules.append(_Ignore(pattern))
+        self._rules.append(_IgnoreRule(pattern))
         self._cache.clear()
 
     def hides(self, key: Key) -> bool:
-        """Return whether a whole object is ignored."""
-        rules = {rule.text for rule in self._rules if rule.field is None and rule.selects(key)}
-        self.unused -= rules
-        return bool(rules)
+        """Return whether a whole object is ignored, and mark the matching patterns as used."""
+        matched = {rule.text for rule in self._rules if rule.field is None and rule.selects(key)}
+        self.unused -= matched
+        return bool(matched)
 
     def fields(self, key: Key, obj: Json, random_words: Iterable[str] | None = None) -> Fields:
         """Return the fields of an object that are not ignored; the caller must not change them.
@@ -275,11 +277,13 @@ class Ignores:
         kept = {}
         for path, field_values in values.items():
             text = format_path(path)
-            ignored_by = {rule for rule, field in field_patterns if field and field.fullmatch(text)}
+            ignored_by = {
+                pattern for pattern, regex in field_patterns if regex and regex.fullmatch(text)
+            }
             self.unused -= ignored_by
             if not ignored_by:
                 kept[path] = tuple(sorted(field_values))
-            elif ignored_by == {_GENERATIONS} and is_observed_generation(path):
+            elif ignored_by == {_IGNORE_GENERATIONS} and is_observed_generation(path):
                 is_current = set(field_values) == {str(metadata.get("generation"))}
                 kept[path] = (CURRENT if is_current else OUTDATED,)
         return kept
@@ -294,7 +298,7 @@ def _comparable_secret_value(encoded: str, mask: Callable[[str], str]) -> str:
 def _is_cleared(condition: Any) -> bool:
     """Return whether a condition names a problem or a transition, and is False."""
     is_false = isinstance(condition, dict) and condition.get("status") == "False"
-    return is_false and bool(_ABNORMAL.search(str(condition.get("type"))))
+    return is_false and bool(_ABNORMAL_CONDITION_TYPE.search(str(condition.get("type"))))
 
 
 def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple[Path, str]]:

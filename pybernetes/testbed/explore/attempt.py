@@ -25,8 +25,8 @@ as if it had never been down.
 
 A `Run` is one execution of the scenario. Its `observer` watches the cluster's objects, its `note`
 adds a line to the report's timeline, and it raises `Stuck` if it cannot go on. The operator reaches
-the API server through a proxy, which injects the faults; a `SetFault` is a fault that was added to
-that proxy. The driver waits for three kinds of time:
+the API server through a proxy, which injects the faults.
+The driver waits for three kinds of time:
 
 - *quiet*: the silence after which a run counts as idle. `MATCH_QUIET_S` is a short one, for when no
   more changes are expected;
@@ -40,14 +40,14 @@ import asyncio
 import time
 from contextlib import nullcontext
 
-from ..core.faults import Fault, SetFault
+from ..core.faults import Fault, Injection
 from ..core.plans import Attempt, Plan
 from ..core.reference import Difference
 from ..core.states import State
 from ..operator import first_of
 from .failures import Stage
 from .references import Baseline
-from .run import MATCH_QUIET_S, REPEATS, Run, SharedSetup, Stuck, open_run
+from .run import MATCH_QUIET_S, REPEATED_WRITE_PATH, Run, SharedSetup, Stuck, open_run
 from .scenario import WEBHOOK_IS_DOWN
 from .tasks import Slots, in_background, slowdown
 
@@ -100,19 +100,21 @@ class _Driver:
         self._slots = slots
         activities = baseline.activities[0]  # what each step did in the first run without faults
         self._step_count = len(activities)
-        changing_steps = (number for number, activity in enumerate(activities) if activity.changed)
+        changing_steps = (
+            number for number, activity in enumerate(activities) if activity.changed_resources
+        )
         self._last_changing_step = max(changing_steps, default=0)
         self._trace: list[State] = []
         """The state of the objects at each comparison."""
-        self._step = 0
+        self._step_number = 0
         self._last_matched_step = -1
-        self._fault: SetFault | None = None
-        self._all_watches_delay: SetFault | None = None
+        self._injection: Injection | None = None
+        self._all_watches_delay: Injection | None = None
         """For an operator with webhooks, this fault replaces the kill that begins a downtime."""
         self._stale_revision = 0
         """The revision at which the operator will see the objects in a stale view."""
         self._is_down = False
-        self._went_as_planned = False
+        self._has_fired_without_proxy = False
         """Whether a downtime or a control, which no proxy fault tracks, went as planned."""
         self._has_churned = False
         """Whether the objects never came to rest while watch events were held back."""
@@ -125,7 +127,7 @@ class _Driver:
     @property
     def _has_fired(self) -> bool:
         """Whether the plan has taken effect."""
-        return self._went_as_planned or bool(self._fault and self._fault.hits)
+        return self._has_fired_without_proxy or bool(self._injection and self._injection.hits)
 
     @property
     def _patience_s(self) -> float:
@@ -134,8 +136,9 @@ class _Driver:
         A difference that appears before the fault has fired is reported as a race, and that run is
         not repeated. So it gets the longer confirmation time right away.
         """
-        is_final = self._is_patient or not self._has_fired
-        return self._baseline.confirmation_s if is_final else self._baseline.patience_s
+        if self._is_patient or not self._has_fired:
+            return self._baseline.confirmation_s
+        return self._baseline.patience_s
 
     async def cause_conflict(self) -> None:
         """Change the object of an injected 409: an operator may rely on that watch event."""
@@ -143,7 +146,12 @@ class _Driver:
             return
         proxy = self._run.operator.proxy
         has_fired = asyncio.Event()
-        proxy.faults.listeners.append(lambda: has_fired.set() if self._has_fired else None)
+
+        def on_faults_changed() -> None:
+            if self._has_fired:
+                has_fired.set()
+
+        proxy.faults.listeners.append(on_faults_changed)
         await has_fired.wait()
         self._run.note("another client has written that object")
         await self._run.observer.touch(next(request for request in proxy.requests if request.fault))
@@ -154,19 +162,19 @@ class _Driver:
         began = time.monotonic()
         differences: list[Difference] = []
         try:
-            while not differences and self._step < self._step_count:
+            while not differences and self._step_number < self._step_count:
                 differences = await self._take_step()
                 # A control, or a plan whose fault never fired, has nothing to show after its last
                 # step.
                 ends_with_plan = self._plan.kind == "control" or not self._has_fired
-                if differences or (ends_with_plan and self._step == self._plan.last):
+                if differences or (ends_with_plan and self._step_number == self._plan.last):
                     break
                 run.end_step()
-                self._step += 1
+                self._step_number += 1
         except Stuck as stuck:
             differences = [stuck.difference]
             if self._is_caused_by_absent_operator(stuck):
-                self._fault = None  # the plan does not apply
+                self._injection = None  # the plan does not apply
         return Attempt(
             plan=self._plan,
             activities=(*run.activities, run.activity())[: self._step_count],
@@ -192,7 +200,7 @@ class _Driver:
         """Perform the current step, and return how its result differs."""
         run = self._run
         plan = self._plan
-        step = self._step
+        step = self._step_number
         if step == plan.first and plan.kind != "control":
             await self._begin_fault()
         if step == 0:
@@ -203,10 +211,9 @@ class _Driver:
             await run.wait_until_idle(MATCH_QUIET_S)
             return []
         if step == plan.last:
-            return await self._end_plan()
-        return await self._compare_step(
-            self._quiet_s if step == self._last_changing_step else MATCH_QUIET_S
-        )
+            return await self._end_fault_and_compare()
+        quiet_s = self._quiet_s if step == self._last_changing_step else MATCH_QUIET_S
+        return await self._compare_step(quiet_s)
 
     async def _begin_fault(self) -> None:
         """Begin the plan's fault. A plan without a `fault` is a downtime."""
@@ -226,15 +233,15 @@ class _Driver:
             # The fault is set only at the restart: an informer that starts earlier must not get it.
             self._stale_revision = run.observer.revision
         else:
-            self._fault = run.operator.proxy.faults.add(fault)
+            self._injection = run.operator.proxy.faults.add(fault)
 
     async def _perform_step(self) -> None:
         """Perform the scenario's next step. If it waits for the operator, end the fault early."""
         run = self._run
         began = time.monotonic()
-        restarts = self._run.restarts
-        run.step = self._baseline.activities[0][self._step].step
-        was_held = self._is_down or self._is_holding_watch
+        restarts_before = run.restarts
+        run.step = self._baseline.activities[0][self._step_number].step
+        was_held = self._is_operator_held
         performing = asyncio.ensure_future(run.next_step())
         try:
             if was_held:
@@ -248,55 +255,58 @@ class _Driver:
         if not has_step:
             message = "the scenario ended earlier than in undisturbed runs"
             raise Stuck(Difference("scenario", message=message))
-        is_held = self._is_down or self._is_holding_watch
-        if run.restarts > restarts or was_held != is_held:
+        if run.restarts > restarts_before or was_held != self._is_operator_held:
             self._blocked_s = time.monotonic() - began
 
     async def _wait_until_blocked(self) -> None:
         """Return when the current step has evidently come to wait for the operator."""
         observer = self._run.observer
-        is_first_step_of_fault = self._step <= self._plan.first
+        is_first_step_of_fault = self._step_number <= self._plan.first
         while True:
-            change_count = observer.changes.total()
+            change_count = observer.change_counts.total()
             await asyncio.sleep(BLOCKED_S * slowdown())  # longer on a busy machine
             # In the fault's first step, there is nothing to wait for before the first change.
             may_be_waiting = change_count > 0 or not is_first_step_of_fault
-            if may_be_waiting and observer.changes.total() == change_count:
+            if may_be_waiting and observer.change_counts.total() == change_count:
                 return
 
     @property
     def _is_holding_watch(self) -> bool:
-        fault = self._fault
-        return self._plan.kind == "late-watch" and fault is not None and not fault.is_removed
+        is_fault_active = self._injection is not None and not self._injection.is_removed
+        return self._plan.kind == "late-watch" and is_fault_active
+
+    @property
+    def _is_operator_held(self) -> bool:
+        return self._is_down or self._is_holding_watch
 
     async def _release_operator(self) -> None:
         """End a downtime, or deliver the events of a late watch."""
         run = self._run
         if self._is_down:
             self._is_down = False
-            self._went_as_planned = self._step == self._plan.last
+            self._has_fired_without_proxy = self._step_number == self._plan.last
             if self._all_watches_delay:
                 await run.kill()
                 run.operator.proxy.faults.remove(self._all_watches_delay)
             run.note("the operator starts again")
             await run.start()
-        elif self._fault is not None and self._is_holding_watch:
-            await self._deliver_late_events(self._fault)
+        elif self._injection is not None and self._is_holding_watch:
+            await self._deliver_late_events(self._injection)
 
-    async def _deliver_late_events(self, fault: SetFault) -> None:
+    async def _deliver_late_events(self, injection: Injection) -> None:
         """Let the operator act on its outdated cache, and then deliver the watch events.
 
         A correct operator may never become idle meanwhile: the garbage collector keeps removing
         what it creates for a deleted owner.
         """
         run = self._run
-        changes = self._run.observer.changes  # the observer counts each object's changes here
+        change_counts = run.observer.change_counts
 
         def is_churning() -> bool:
-            return max(changes.values(), default=0) >= OUTDATED_CHANGES_MAX
+            return max(change_counts.values(), default=0) >= OUTDATED_CHANGES_MAX
 
         async def wait_for_churn() -> None:
-            changes.clear()
+            change_counts.clear()
             while not is_churning():  # noqa: ASYNC110
                 await asyncio.sleep(MATCH_QUIET_S)
 
@@ -309,9 +319,9 @@ class _Driver:
             self._has_churned = is_churning()
         except Stuck:  # if anything is still wrong after the events, the comparison finds it
             self._has_churned = True
-        changes.clear()
-        run.note(f"its watch of {fault.fault.resource} catches up")
-        run.operator.proxy.faults.remove(fault)
+        change_counts.clear()
+        run.note(f"its watch of {injection.fault.resource} catches up")
+        run.operator.proxy.faults.remove(injection)
 
     async def _on_settle(self) -> None:
         """End the fault when a scenario settles within a step: it may check the result next."""
@@ -320,12 +330,12 @@ class _Driver:
         if self._has_fired:
             await self._wait_for_match(MATCH_QUIET_S)
 
-    async def _end_plan(self) -> list[Difference]:
+    async def _end_fault_and_compare(self) -> list[Difference]:
         """End the fault after its last step, and return how the result differs."""
         run = self._run
         plan = self._plan
         if plan.kind == "control":
-            return await self._finish_control()
+            return await self._record_control()
         if self._is_down:
             # The garbage collector acts during a downtime too.
             await run.wait_until_idle(MATCH_QUIET_S)
@@ -342,18 +352,18 @@ class _Driver:
         plan = self._plan
         revision = self._stale_revision
         if plan.is_terminating:  # show the moment when an object waited for its finalizers
-            revision = run.activities[plan.first].terminating.get(fault.resource, 0)
+            revision = run.activities[plan.first].terminating_revisions.get(fault.resource, 0)
         if revision:
             await run.kill()
-            self._fault = run.operator.proxy.faults.add(fault, revision)
+            self._injection = run.operator.proxy.faults.add(fault, revision)
             run.note(f"the operator restarts, and lists {fault.resource} as they were")
             await run.start()
-            await self._deliver_late_events(self._fault)
+            await self._deliver_late_events(self._injection)
 
-    async def _finish_control(self) -> list[Difference]:
+    async def _record_control(self) -> list[Difference]:
         """Record a control's state after waiting as long as a run that differs would."""
         differences = await self._wait_for_match(self._quiet_s)
-        self._went_as_planned = not differences
+        self._has_fired_without_proxy = not differences
         if not differences and self._is_patient:  # whatever differs after this is a late change
             with self._slots.lend():
                 await asyncio.sleep(self._patience_s)
@@ -374,9 +384,9 @@ class _Driver:
     def _object_differences(self) -> list[Difference]:
         state = self._run.observer.state()
         # A step is hidden if the operator was down and never saw its result.
-        has_hidden_steps = self._plan.has_hidden_steps(self._step)
+        has_hidden_steps = self._plan.has_hidden_steps(self._step_number)
         return self._baseline.reference.differences(
-            state, self._step, self._last_matched_step, has_hidden_steps
+            state, self._step_number, self._last_matched_step, has_hidden_steps
         )
 
     async def _compare_step(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
@@ -385,17 +395,17 @@ class _Driver:
         The objects can also match while the operator merely pauses. So if it is known to pause,
         they are compared again after that time.
         """
-        pause_s = pause_s or self._baseline.pause_s(self._step)
+        pause_s = pause_s or self._baseline.pause_s(self._step_number)
         differences = await self._wait_for_match(MATCH_QUIET_S if pause_s else quiet_s)
         if pause_s and not differences:
             await self._outlast_pause(pause_s)
             differences = await self._wait_for_match(quiet_s)
-        if not differences and self._step not in self._baseline.transient_steps:
+        if not differences and self._step_number not in self._baseline.transient_steps:
             differences = await self._run.wait_for_assertions()
         self._trace.append(self._run.observer.state())
         if not differences:
             self._run.observer.end_step()
-            self._last_matched_step = self._step
+            self._last_matched_step = self._step_number
         return differences
 
     async def _differences_once_idle(self, quiet_s: float) -> list[Difference]:
@@ -404,7 +414,8 @@ class _Driver:
         differences = self._object_differences()
         differences += self._run.violations(skipped=[*self._baseline.violations])
         if futile_write and not differences and not self._baseline.repeats_writes:
-            return [Difference("busy", path=REPEATS, message=f"writes never stop: {futile_write}")]
+            message = f"writes never stop: {futile_write}"
+            return [Difference("busy", path=REPEATED_WRITE_PATH, message=message)]
         return differences
 
     async def _wait_for_match(self, quiet_s: float) -> list[Difference]:

@@ -40,7 +40,7 @@ from .run import SharedSetup
 from .scenario import ExploreError, Options, Scenario
 from .tasks import Slots, task_group
 
-ATTEMPTS = 2
+TRIES_MAX = 2
 """The limit on the runs that try to fire a plan's fault, and on a suspect's repetitions."""
 
 
@@ -102,7 +102,7 @@ class _Exploration:
         self._finding_titles: tuple[str, ...] = ()
         self._suspect_locks: list[tuple[Attempt, asyncio.Lock]] = []
         """Suspects with the same cause share a lock: one repetition may confirm them all."""
-        self._controls: dict[tuple[int, bool], asyncio.Task[Exception | None]] = {}
+        self._control_tasks: dict[tuple[int, bool], asyncio.Task[Exception | None]] = {}
         """The control runs, by step and by whether they are patient. Suspects share them."""
 
     async def run(self) -> None:
@@ -154,18 +154,18 @@ class _Exploration:
         self._report_progress()
 
     async def _run_until_fired(self, plan: Plan) -> None:
-        """Run a plan until its fault fires, at most ATTEMPTS times.
+        """Run a plan until its fault fires, at most TRIES_MAX times.
 
         It is not retried if the scenario cannot go on while the plan holds the operator back
         (`needs_operator`). Otherwise a run whose fault did not fire counts as undisturbed, and may
         explain the differences of other runs.
         """
-        for _ in range(ATTEMPTS):
-            tried = await self._run_once(plan)
-            self._ledger.record(tried)
-            if tried.has_fired or tried.needs_operator:
+        for _ in range(TRIES_MAX):
+            attempt = await self._run_once(plan)
+            self._ledger.record(attempt)
+            if attempt.has_fired or attempt.needs_operator:
                 return
-            self._baseline.learn_from_unfired(tried)
+            self._baseline.learn_from_unfired(attempt)
             self._ledger.judge_again()
 
     async def _confirm(self, plan: Plan) -> None:
@@ -173,7 +173,7 @@ class _Exploration:
         if (suspect := self._ledger.suspect(plan)) is None:
             return
         async with self._lock_for_cause(suspect):
-            for _ in range(ATTEMPTS):
+            for _ in range(TRIES_MAX):
                 suspect = self._ledger.suspect(plan)
                 if suspect is None or self._baseline.excuses(suspect):
                     return
@@ -196,15 +196,13 @@ class _Exploration:
         """Return the control run for a suspect's step, starting it unless another suspect has."""
         has_waited = suspect.waited_s > 0
         key = (suspect.step, has_waited)
-        if key not in self._controls:
+        if key not in self._control_tasks:
             control = self._run_control(suspect.step, is_patient=has_waited)
-            self._controls[key] = self._tasks.create_task(control)
-        return self._controls[key]
+            self._control_tasks[key] = self._tasks.create_task(control)
+        return self._control_tasks[key]
 
     async def _run_control(self, step: int, is_patient: bool) -> Exception | None:
-        """Run without a fault, pausing after `step` as a repetition does, and update the
-        baseline.
-        """
+        """Run without a fault, pause after `step` like a repetition, and update the baseline."""
         try:
             plan = Plan("control", first=step, last=step)
             control = await self._run_once(plan, is_patient=is_patient)
@@ -216,10 +214,16 @@ class _Exploration:
 
     async def _run_once(self, plan: Plan, *, is_patient: bool = False) -> Attempt:
         stage = Stage(is_undisturbed=plan.kind == "control")
-        arguments = (self._shared, self._baseline, self._slots, plan, stage)
-        return await run_with_retries(
-            partial(run_attempt, *arguments, is_patient=is_patient), stage
+        attempt = partial(
+            run_attempt,
+            self._shared,
+            self._baseline,
+            self._slots,
+            plan,
+            stage,
+            is_patient=is_patient,
         )
+        return await run_with_retries(attempt, stage)
 
     def report(self, duration_s: float, random_namespace: str) -> Report:
         """Return the findings so far, each with the code of a test that reproduces it."""
@@ -236,7 +240,7 @@ class _Exploration:
         groups = sorted(self._ledger.groups(), key=lambda runs: kind_order.index(runs[0].plan.kind))
         all_findings = (
             *baseline.findings_without_fault(),
-            *(findings.of_group(group, test_start) for group in groups),
+            *(findings.for_attempts(group, test_start) for group in groups),
         )
         # Notes are about settings without effect and fields that were not compared; remarks need no
         # action from the user.
@@ -244,8 +248,8 @@ class _Exploration:
         notes = [f"The ignore pattern {pattern} matched nothing." for pattern in unused]
         notes += baseline.notes
         remarks = [*shared.scenario.notes, *baseline.blocked_pods.values()]
-        if shared.launch.deploy:
-            remarks += shared.launch.deploy.notes
+        if shared.launch_settings.deploy:
+            remarks += shared.launch_settings.deploy.notes
         untried = [f"Not tried: {reason}." for reason in self._untried_reasons]
         if options.faults:  # the user has asked for these kinds of fault
             notes += untried

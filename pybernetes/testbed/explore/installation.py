@@ -43,12 +43,12 @@ async def prepare(
     """
     ignores = Ignores(options.ignore)
     _check_program(command, options)
-    launch = await _launch_settings(options)
-    if launch.is_exclusive:
+    launch_settings = await _launch_settings(options)
+    if launch_settings.is_exclusive:
         if (options.jobs or 1) > 1:
             raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
         options = replace(options, jobs=1)
-    snapshot = await _set_up(pool, origin, scenario, options, launch)
+    snapshot = await _set_up(pool, origin, scenario, options, launch_settings)
     # `decode` returns (key, object), or None for a record that runs are not compared by.
     objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
     initial_objects = dict(filter(None, objects))
@@ -56,10 +56,10 @@ async def prepare(
         scenario=scenario,
         command=command,
         options=options,
-        launch=launch,
+        launch_settings=launch_settings,
         pool=pool,
         snapshot=snapshot,
-        start=initial_objects,
+        initial_objects=initial_objects,
         ignores=ignores,
     )
 
@@ -104,10 +104,10 @@ async def _set_up(
     origin: ClusterSpec | Snapshot,
     scenario: Scenario,
     options: Options,
-    launch: Settings,
+    launch_settings: Settings,
 ) -> Snapshot:
     """Return the starting point of all runs."""
-    needs_setup = scenario.setup or launch.deploy
+    needs_setup = scenario.setup or launch_settings.deploy
     if isinstance(origin, Snapshot) and not needs_setup and origin.namespace == options.namespace:
         return origin
     async with pool.fresh(origin) as spec, connect(spec) as connection:
@@ -120,10 +120,10 @@ async def _set_up(
         # `settle` waits until the components have no work left, apart from pods that cannot start
         # and writes that keep failing. `slowdown` stretches the timeout on a busy machine.
         settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
-        if launch.deploy:
+        if launch_settings.deploy:
             from ..deploy import install
 
-            await install(launch.deploy, connection, options.namespace)
+            await install(launch_settings.deploy, connection, options.namespace)
         try:
             await settle()
             if scenario.setup is not None:

@@ -79,28 +79,28 @@ def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | N
 class Observer:
     """Records the changes since the watch began.
 
-    `start` has the objects of the snapshot from which the cluster was started. `ignores` has the
-    rules that exclude objects or fields from the comparison.
+    `initial_objects` are those of the snapshot from which the cluster was started. `ignores` has
+    the rules that exclude objects or fields from the comparison.
     """
 
     def __init__(
         self,
         spec: ClusterSpec,
         channel: grpc.aio.Channel,
-        start: Mapping[Key, Json],
+        initial_objects: Mapping[Key, Json],
         ignores: Ignores,
     ) -> None:
         self._channel = channel
-        self._start = start
+        self._initial_objects = initial_objects
         self._ignores = ignores
         self._spec = spec
         self.revision = 0
         """The revision up to which changes have been seen."""
-        self._progress = asyncio.Event()
+        self._has_received = asyncio.Event()
         """Set after each watch response, to wake `catch_up`."""
         self._written: dict[Key, Json | None] = {}
         """The objects that have been written; None for those that no longer exist."""
-        self._existing = set(start)
+        self._existing = set(initial_objects)
         """The objects that existed at the end of the previous step."""
         self._deleted: set[Key] = set()
         """The objects of `_existing` that this step has deleted, even if they exist again."""
@@ -108,18 +108,18 @@ class Observer:
         """The words in the names of all written objects, used to recognise generated names."""
         self._derived: dict[Key, Json | None] = {}
         """Like `_written`, for the objects that built-in controllers derive from others."""
-        self.changes: Counter[Key] = Counter()
+        self.change_counts: Counter[Key] = Counter()
         """How often each object has changed in a way that is not ignored; the caller clears it."""
         self.history: list[Change] = []
-        """The changes that `changes` counts, in order; the caller clears it."""
+        """The changes that `change_counts` counts, in order; the caller clears it."""
         self.has_seen_kopf = False
         """Whether an object has had kopf's annotation. kopf retries much later than others."""
         self.has_changed = asyncio.Event()
-        """Set by each change that `changes` counts; the caller clears it."""
+        """Set by each change that `change_counts` counts; the caller clears it."""
         self._heard_at = time.monotonic()
         self._longest_silence_s = 0.0
 
-    def _end_silence(self) -> None:
+    def _note_heard(self) -> None:
         before = self._heard_at
         self._heard_at = time.monotonic()
         self._longest_silence_s = max(self._longest_silence_s, self._heard_at - before)
@@ -135,11 +135,11 @@ class Observer:
                 await asyncio.sleep(left_s)
             else:
                 await self.current_revision()
-                self._end_silence()
+                self._note_heard()
 
     def check_not_stalled(self) -> None:
         """Raise ClusterError if the store has ever been silent for longer than STALL_S."""
-        self._end_silence()  # so that the current silence counts too
+        self._note_heard()  # so that the current silence counts too
         if self._longest_silence_s > STALL_S:
             raise ClusterError(
                 f"the cluster of a run did not respond for {self._longest_silence_s:.0f} s"
@@ -165,9 +165,9 @@ class Observer:
 
     async def follow(self) -> None:
         """Note the changes after `revision`, until cancelled. Raises ClusterError."""
-        first, last = etcd.ALL_KEYS  # so that every revision has an event
+        range_start, range_end = etcd.ALL_KEYS  # so that every revision has an event
         create = pb.WatchCreateRequest(
-            key=first, range_end=last, start_revision=self.revision + 1, prev_kv=True
+            key=range_start, range_end=range_end, start_revision=self.revision + 1, prev_kv=True
         )
         call: Any = pb_grpc.WatchStub(self._channel).Watch()
         try:
@@ -176,8 +176,8 @@ class Observer:
                 for event in response.events:
                     self._record_event(event)
                     self.revision = event.kv.mod_revision
-                self._progress.set()
-                self._end_silence()
+                self._has_received.set()
+                self._note_heard()
         except grpc.RpcError as error:
             raise ClusterError(f"the cluster of a run has failed: {error.details()}") from None
         finally:
@@ -201,7 +201,7 @@ class Observer:
             old = self._derived.get(key)
             self._derived[key] = obj
         else:
-            old = self._written.get(key, self._start.get(key))
+            old = self._written.get(key, self._initial_objects.get(key))
             self._written[key] = obj
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
@@ -216,15 +216,15 @@ class Observer:
         # A change is idle if it touches only ignored fields, or whole-second times in the status.
         if not change.is_idle(self._ignores):
             self.history.append(change)
-            self.changes[key] += 1
+            self.change_counts[key] += 1
             self.has_changed.set()
 
     async def catch_up(self) -> None:
         """Wait until every write before the call has been seen."""
         revision = await self.current_revision()
         while self.revision < revision:
-            self._progress.clear()
-            await self._progress.wait()
+            self._has_received.clear()
+            await self._has_received.wait()
 
     def state(self) -> State:
         """Return the current state."""
@@ -232,7 +232,7 @@ class Observer:
 
     def objects(self) -> list[Json]:
         """Return all objects except volatile ones. Ignored ones are as in the snapshot."""
-        objects = {**self._start, **self._written, **self._derived}
+        objects = {**self._initial_objects, **self._written, **self._derived}
         return [obj for obj in objects.values() if obj is not None]
 
     def end_step(self) -> None:
@@ -241,17 +241,19 @@ class Observer:
         In the next step, only the objects that exist now can count as deleted.
         """
         self._deleted.clear()
-        self._existing = {key for key, obj in {**self._start, **self._written}.items() if obj}
+        self._existing = {
+            key for key, obj in {**self._initial_objects, **self._written}.items() if obj
+        }
 
 
 @asynccontextmanager
 async def open_observer(
-    spec: ClusterSpec, start: Mapping[Key, Json], ignores: Ignores
+    spec: ClusterSpec, initial_objects: Mapping[Key, Json], ignores: Ignores
 ) -> AsyncIterator[Observer]:
     """Observe a cluster for the duration of a block."""
     servers = stores.servers(spec)
     async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
-        observer = Observer(spec, channel, start, ignores)
+        observer = Observer(spec, channel, initial_objects, ignores)
         observer.revision = await observer.current_revision()
         async with in_background(observer.follow()), in_background(observer.ping()):
             yield observer

@@ -47,11 +47,11 @@ from ..core.plans import (
 )
 from ..core.reference import Difference, Race, Reference
 from ..core.report import Finding
-from ..core.requests import RANDOM
+from ..core.requests import RANDOM_SUFFIX
 from ..core.states import State
 from ..operator import first_of
 from .failures import Stage
-from .run import REPEATS, Run, SharedSetup, Stuck, open_run
+from .run import REPEATED_WRITE_PATH, Run, SharedSetup, Stuck, open_run
 from .scenario import KOPF_RETRY_S, RETRY_S, ExploreError
 from .tasks import task_group
 
@@ -61,7 +61,7 @@ RETRY_MARGIN = 1.1
 """The factor by which delays are lengthened, because retries have jitter."""
 LINGER_FACTOR = 1.5
 """After each step, every reference run waits this multiple of `quiet_s` more for a timer."""
-PATIENT_S = 10.0
+FIRST_RUNS_LINGER_S = 10.0
 """How long the first runs wait for a timer; proportionally less if `quiet_s` is below 1 s."""
 CONFIRMATION_S = 10.0
 """A difference must outlast the retry delay by this much, or by that delay if it is less."""
@@ -119,8 +119,7 @@ class Baseline:
     def pause_s(self, step: int | None = None) -> float:
         """Return a time that outlasts every pause of a step, or of all steps; 0 without any."""
         steps = [*self._pauses] if step is None else [step]
-        runs = (run for number in steps for run in self._pauses[number])
-        pauses = (pause for run in runs for pause in run)
+        pauses = (pause for number in steps for run in self._pauses[number] for pause in run)
         return max(pauses, default=0) * RETRY_MARGIN
 
     @property
@@ -174,40 +173,41 @@ class Baseline:
     def _all_plans(self) -> list[Plan]:
         """Derive plans of every kind from the requests of the reference runs."""
         runs = self.activities
-        start = self._shared.start
+        initial_objects = self._shared.initial_objects
         options = self._shared.options
         requests = (request for activity in runs[0] for request in activity.requests)
         if not any(request.changed and is_compared_write(request) for request in requests):
             message = "the operator changed no object in the undisturbed runs"
             raise ExploreError(f"{message}\n{self._operator_report}")
         # A plan identifies a request by the stable words in its object's name: those that recur
-        # across runs. The generateName suffixes of the initial objects (`start`) recur too, but
-        # differ in the next exploration, so they are left out. RANDOM is as long as such a suffix.
+        # across runs. The generateName suffixes of the initial objects recur too, but differ in the
+        # next exploration, so they are left out.
         random_suffixes = {
-            key.name[-len(RANDOM) :]
-            for key, obj in start.items()
+            key.name[-len(RANDOM_SUFFIX) :]
+            for key, obj in initial_objects.items()
             if "generateName" in obj["metadata"] and key.namespace
         }
-        stable = self.reference.stable - random_suffixes
+        stable_words = self.reference.stable_words - random_suffixes
         changed_keys = (change.key for activity in runs[0] for change in activity.changes)
-        custom_resources = {key.name for key in (*start, *changed_keys) if key.kind == CRD}
-        plans = plans_of(runs, stable, custom_resources)
+        custom_resources = {
+            key.name for key in (*initial_objects, *changed_keys) if key.kind == CRD
+        }
+        plans = plans_of(runs, stable_words, custom_resources)
         # The user may name a plan of an earlier exploration, whose request only some of the
         # present runs have made.
         if options.plans:
-            plans += [plan for run in runs for plan in plans_of([run], stable)]
+            plans += [plan for run in runs for plan in plans_of([run], stable_words)]
         return plans
 
     # Judging attempts, and learning from them.
 
     def judge(self, attempt: Attempt) -> list[Difference]:
         """Return the differences of an attempt that no undisturbed run so far has had."""
-        # The path REPEATS marks a write that is repeated without effect.
         return [
             difference
             for difference in findings.current_differences(attempt, self.reference)
             if difference.symptom not in self.violations
-            and not (self.repeats_writes and difference.path == REPEATS)
+            and not (self.repeats_writes and difference.path == REPEATED_WRITE_PATH)
         ]
 
     def excuses(self, suspect: Attempt) -> bool:
@@ -225,10 +225,10 @@ class Baseline:
         steps = [activity.step for activity in self.activities[0]]
         races = [race for key, race in self.reference.races.items() if key not in self.late_races]
         violations = (
-            findings.of_violation(step, difference, steps)
+            findings.for_violation(step, difference, steps)
             for step, difference in self.violations.values()
         )
-        return [*findings.of_races(races, steps), *violations]
+        return [*findings.for_races(races, steps), *violations]
 
     def learn_from_unfired(self, attempt: Attempt) -> None:
         """Learn from a run whose fault never fired, if its objects differ nevertheless."""
@@ -261,7 +261,7 @@ class Baseline:
     def _rebuild_reference(self) -> None:
         shared = self._shared
         self.reference = Reference(
-            shared.start, self._traces, shared.ignores, self._simultaneous_runs
+            shared.initial_objects, self._traces, shared.ignores, self._simultaneous_runs
         )
 
     # Making the reference runs.
@@ -344,7 +344,7 @@ class Baseline:
         is_among_first_runs = not self.activities
         # The long wait applies at startup, and after a step in which objects have changed.
         if is_among_first_runs and (run.observer.history or step == 0):
-            wait_s = max(wait_s, PATIENT_S * RETRY_MARGIN * min(1, quiet_s))
+            wait_s = max(wait_s, FIRST_RUNS_LINGER_S * RETRY_MARGIN * min(1, quiet_s))
         return wait_s
 
     def _learn_pauses(self, run: Run, step: int, began: float) -> None:

@@ -50,7 +50,7 @@ STARTUP = Step("the operator starts")
 LIVENESS_S = 0.1
 """How often an operator that is down is checked, and the first delay of a restart."""
 RESTARTS_MAX = 5
-POLLS = 3
+POLLING_REPEATS_MIN = 3
 """An operator counts as polling once it has made the same request this often since a change."""
 CHANGES_MAX = 100
 """An object that changes more often during one step is taken to change endlessly."""
@@ -61,11 +61,11 @@ MATCH_QUIET_S = 0.15
 
 That is so after a step that has no fault, and whose result matches the undisturbed runs.
 """
-ASSERTION_S = 0.5
+ASSERTION_POLL_S = 0.5
 """How often a step's assertions are checked; they can be commands, for which there is no event."""
-ASSERTION = ("assertion",)
+ASSERTION_PATH = ("assertion",)
 """The `path` that marks a Difference as a failed assertion of a step."""
-REPEATS = ("repeats",)
+REPEATED_WRITE_PATH = ("repeats",)
 """The `path` that marks a Difference as a write that is repeated without effect."""
 
 
@@ -76,10 +76,10 @@ class SharedSetup:
     scenario: Scenario
     command: Command
     options: Options
-    launch: Settings
+    launch_settings: Settings
     pool: ClusterPool
     snapshot: Snapshot
-    start: Mapping[Key, Json]
+    initial_objects: Mapping[Key, Json]
     """The snapshot's objects."""
     ignores: Ignores
 
@@ -112,9 +112,7 @@ class Run:
         self._components = components
         self.observer = observer
         self.operator = operator
-        self.on_settle: Callable[[], Awaitable[object]] = lambda: self.wait_until_idle(
-            self._options.quiet_s
-        )
+        self.on_settle: Callable[[], Awaitable[object]] = self._wait_for_default_quiet
         """What a scenario's own `settle` does."""
         # The lambda looks `on_settle` up at each call, since the run's driver may replace it.
         target = Target(spec, connection, self._options.namespace, lambda: self.on_settle())
@@ -129,7 +127,7 @@ class Run:
         """Clear until the operator has started, and while `supervise` is restarting it."""
         self._should_run = False
         """False before the start and after `kill`, when the operator is down on purpose."""
-        self._crash = ""
+        self._crash_message = ""
         """The error with which the operator has ended for good; "" if it has not."""
         self._step_began = 0.0
         self._notes: list[tuple[float, str]] = []
@@ -137,6 +135,9 @@ class Run:
     @property
     def _settle_s(self) -> float:
         return self._options.settle_s * slowdown()
+
+    async def _wait_for_default_quiet(self) -> Request | None:
+        return await self.wait_until_idle(self._options.quiet_s)
 
     def note(self, text: str) -> None:
         """Add a line to the timeline that a finding shows."""
@@ -160,7 +161,7 @@ class Run:
 
     async def supervise(self) -> None:
         """Restart the operator whenever a fault has ended it, as a kubelet would."""
-        while not self._crash:
+        while not self._crash_message:
             await self.operator.ended()
             await asyncio.sleep(LIVENESS_S)
             if not self._should_run or self.operator.is_running:
@@ -171,7 +172,7 @@ class Run:
         self.observer.has_changed.set()
 
     async def _restart_or_give_up(self) -> None:
-        """Restart an operator that has ended, with a backoff, or else set `_crash`."""
+        """Restart an operator that has ended, with a backoff, or else set `_crash_message`."""
         self._is_up.clear()
         try:
             self.operator.check()  # raises an error that describes the exit
@@ -179,7 +180,7 @@ class Run:
             first_line, _, _ = str(error).partition("\n")
             self.note(first_line)
             if not self.is_disturbed or self.restarts >= RESTARTS_MAX:
-                self._crash = str(error)
+                self._crash_message = str(error)
                 return
         await asyncio.sleep(LIVENESS_S * (2**self.restarts - 1))
         self.restarts += 1
@@ -187,7 +188,7 @@ class Run:
         try:
             await self.start()
         except Stuck as error:
-            self._crash = str(error)
+            self._crash_message = str(error)
         self.observer.has_changed.set()
 
     async def next_step(self) -> bool:
@@ -210,14 +211,14 @@ class Run:
         self.activities.append(self.activity())
         self._step_began = time.monotonic()
         self._notes = []
-        self.observer.changes.clear()
+        self.observer.change_counts.clear()
         self.observer.history.clear()
 
     async def check_assertions(self) -> list[Difference]:
         """Return the failure of the current step's assertions, if any. Raises Stuck."""
         self._raise_if_stuck()
         message = await self.step.unmet() if isinstance(self.step, AssertedStep) else ""
-        return [Difference("scenario", path=ASSERTION, message=message)] if message else []
+        return [Difference("scenario", path=ASSERTION_PATH, message=message)] if message else []
 
     async def wait_for_assertions(self) -> list[Difference]:
         """Repeat `check_assertions` until they hold or the step's timeout has passed."""
@@ -228,7 +229,7 @@ class Run:
             failures = await self.check_assertions()
             if not failures or time.monotonic() >= began + timeout_s * slowdown():
                 return failures
-            await asyncio.sleep(ASSERTION_S)
+            await asyncio.sleep(ASSERTION_POLL_S)
 
     def progress_times(self) -> list[float]:
         """Return the times at which the current step has made progress."""
@@ -290,9 +291,9 @@ class Run:
         return not (has_exited or is_restarting or self.observer.has_changed.is_set())
 
     def _raise_if_stuck(self) -> None:
-        if self._crash:
-            raise Stuck(Difference("crash", message=self._crash))
-        for key, count in self.observer.changes.most_common(1):
+        if self._crash_message:
+            raise Stuck(Difference("crash", message=self._crash_message))
+        for key, count in self.observer.change_counts.most_common(1):
             if count > CHANGES_MAX:
                 message = f"writes never stop: {key} has changed more than {CHANGES_MAX} times"
                 raise Stuck(Difference("busy", key, message=message))
@@ -317,7 +318,7 @@ class Run:
         async def wait_until_polling() -> None:
             await asyncio.sleep(quiet_s)
             while not self._repeated_requests(since):  # noqa: ASYNC110
-                await asyncio.sleep(quiet_s / POLLS)
+                await asyncio.sleep(quiet_s / POLLING_REPEATS_MIN)
 
         await first_of(wait_until_asleep(), wait_until_polling())
 
@@ -342,7 +343,7 @@ class Run:
             str(request): request for request in requests if request.resource not in ("", "events")
         }
         counts = Counter(map(str, requests))
-        return [request for text, request in by_text.items() if counts[text] >= POLLS]
+        return [request for text, request in by_text.items() if counts[text] >= POLLING_REPEATS_MIN]
 
     async def wait_for_change(self, timeout_s: float) -> None:
         """Once idle, wait at most `timeout_s` for an object to change or the operator to end."""
@@ -388,7 +389,7 @@ async def open_run(shared: SharedSetup, stage: Stage) -> AsyncIterator[Run]:
         operator = await enter(
             launch(
                 shared.command,
-                shared.launch,
+                shared.launch_settings,
                 connection,
                 kubeconfig=spec.kubeconfig,
                 ca_dir=spec.pki,
@@ -398,7 +399,7 @@ async def open_run(shared: SharedSetup, stage: Stage) -> AsyncIterator[Run]:
         components = await shared.pool.components(spec)
         if operator.webhooks:
             await components.settle(ignore_blocked=True)
-        observer = await enter(open_observer(spec, shared.start, shared.ignores))
+        observer = await enter(open_observer(spec, shared.initial_objects, shared.ignores))
         run = Run(
             shared,
             spec=spec,

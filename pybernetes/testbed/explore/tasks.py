@@ -60,9 +60,7 @@ class Slots:
         )
         self.is_exclusive = jobs == 1
         self._free = working_max
-        """The number of free slots; negative after runs have taken back the slots that they
-        lent.
-        """
+        """The number of free slots; negative after runs have taken back lent slots."""
         self._freed = asyncio.Event()
         self._queue = asyncio.Lock()
         """Makes runs take their slots in the order of arrival."""

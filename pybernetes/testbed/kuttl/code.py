@@ -1,9 +1,6 @@
 """Translates the steps of a kuttl test case into Python source that uses the `pyb` fixture.
 
 `pybernetes explore` prints this code with a finding, as a normal test that reproduces it.
-
-For each `step` of a case, `step.step` is kuttl's TestStep object, which lists the deletions and the
-commands. `step.applies` has the objects to create or update.
 """
 
 import json
@@ -20,7 +17,7 @@ _VARIABLE_MARK = "\0"
 
 def setup_code(case: Case) -> Iterator[str]:
     """Yield the lines that come before the operator starts."""
-    if any(step.step.commands for step in case.steps):
+    if any(step.test_step.commands for step in case.steps):
         yield "import os, subprocess"
         yield "env = dict(os.environ, NAMESPACE=pyb.namespace, KUBECONFIG=str(pyb.kubeconfig))"
     for path in dict.fromkeys(manifest.path for manifest in case.manifests):
@@ -33,7 +30,7 @@ def code_of(case: Case) -> Iterator[str]:
     applied: set[tuple[str, str, str]] = set()
     for step in case.steps:
         lines = []
-        for deleted in step.step.delete:
+        for deleted in step.test_step.delete:
             lines.append(
                 _kubectl_code("delete", deleted, _selection(deleted), "--ignore-not-found")
             )
@@ -43,7 +40,7 @@ def code_of(case: Case) -> Iterator[str]:
                 for kind, name, namespace in applied
                 if kind == deleted.kind and deleted.name in ("", name)
             }
-        lines += (_command_code(command, case.directory) for command in step.step.commands)
+        lines += (_command_code(command, case.directory) for command in step.test_step.commands)
         for document in step.applies:
             reference = document.reference
             key = (reference.kind, reference.name, reference.namespace)

@@ -49,7 +49,7 @@ class CaseStep:
     """One step of a test case, read from the files that have the same number."""
 
     name: str
-    step: TestStep = field(default_factory=TestStep)
+    test_step: TestStep = field(default_factory=TestStep)
     """The step's TestStep object, read from `step_path`; the default if it has none."""
     step_path: Path | None = None
     checks: TestAssert = field(default_factory=TestAssert)
@@ -98,9 +98,8 @@ class Case:
                 self._read_suite(self.suite_path, is_set_up=is_deployed or setup.is_dir())
         else:
             self.notes.append(f"no {SUITE} found; the default timeout is {kuttl.TIMEOUT_S} s")
-        self.steps = [
-            self._read_step(files) for _, files in sorted(self._files_by_step(setup).items())
-        ]
+        files_by_step = self._files_by_step(setup)
+        self.steps = [self._read_step(files_by_step[number]) for number in sorted(files_by_step)]
         if not self.steps:
             self._problems.append("no steps; a step is a file such as 00-create.yaml")
         if self._problems:
@@ -177,7 +176,7 @@ class Case:
     def _read_step(self, files: list[Path]) -> CaseStep:
         """Read a step's files, and those that its TestStep names."""
         # A step is named after its first file to apply, or else after its first file.
-        namesake = min(files, key=lambda file: role_of(file) != "apply")
+        namesake = next((file for file in files if role_of(file) == "apply"), files[0])
         step = CaseStep(str(namesake.relative_to(self.directory)))
         for path in files:
             with self._collect_problems(path):
@@ -186,15 +185,19 @@ class Case:
                 if path.name.endswith(".gotmpl.yaml"):
                     raise ValueError("templates are not supported")
                 self._read_file(step, path, role_of(path))
-        spec = step.step
-        unsupported = [key for key in ("kubeconfig", "context") if getattr(spec, key)]
+        test_step = step.test_step
+        unsupported = [key for key in ("kubeconfig", "context") if getattr(test_step, key)]
         unsupported += [
             f"commands[{index}].background"
-            for index, command in enumerate(spec.commands)
+            for index, command in enumerate(test_step.commands)
             if command.background
         ]
         self._problems += [f"{step.step_path}: {key}: not supported" for key in unsupported]
-        for role, names in (("apply", spec.apply), ("assert", spec.assert_), ("error", spec.error)):
+        for role, names in (
+            ("apply", test_step.apply),
+            ("assert", test_step.assert_),
+            ("error", test_step.error),
+        ):
             for name in names:
                 with self._collect_problems(f"{step.step_path}: {role}: {name}"):
                     root = self.directory / _require_local_path(kuttl.expand(name, os.environ))
@@ -223,18 +226,18 @@ class Case:
                 continue
             with self._collect_problems(f"{path}: {tree['kind']}"):
                 if tree["apiVersion"].startswith(GROUP):
-                    self._configure(step, path, tree, role)
+                    self._store_kuttl_object(step, path, tree, role)
                 elif tree["kind"] in ("TestStep", "TestAssert"):
                     raise ValueError(f"apiVersion: must be {GROUP}v1beta1")
                 else:
                     documents.append(_document(path, tree, role, is_alone=len(trees) == 1))
 
-    def _configure(self, step: CaseStep, path: Path, tree: Json, role: str) -> None:
+    def _store_kuttl_object(self, step: CaseStep, path: Path, tree: Json, role: str) -> None:
         """Store a step's TestStep or TestAssert. Raises ValueError for any other kuttl object."""
         if (tree["kind"], role) == ("TestStep", "apply"):
             if step.step_path:
                 raise ValueError(f"the step already has one, in {step.step_path.name}")
-            step.step = self._parse(path, tree, TestStep)
+            step.test_step = self._parse(path, tree, TestStep)
             step.step_path = path
         elif (tree["kind"], role) == ("TestAssert", "assert"):
             if step.checks_path:

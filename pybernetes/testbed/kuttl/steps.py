@@ -4,9 +4,8 @@ As in kuttl, a step deletes objects, runs commands, and applies its files, in th
 is the cluster of one run. An injected fault may be keeping the operator down, so before a step
 gives up waiting, it calls `target.settle`, which ends the fault.
 
-A `CaseStep` is a step as read from kuttl's files: its `step` is the TestStep, and its `checks` is
-the TestAssert. A `Step` is what the explorer is told about a performed step. A `source` is the file
-and field that an error message names.
+A `CaseStep` is a step as read from kuttl's files, and a `Step` is what the explorer is told about a
+performed one. A `source` is the file and field that an error message names.
 """
 
 import asyncio
@@ -33,21 +32,23 @@ from .reader import Case, CaseStep, Document
 
 OUTPUT_BYTES = 65_536
 SHOWN_LINES = 10
-OVERRIDES = ("HELM_KUBE", "HELM_NAMESPACE")
+HELM_OVERRIDE_PREFIXES = ("HELM_KUBE", "HELM_NAMESPACE")
 """The prefixes of variables that would lead a command to another cluster."""
 
 Waiter = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
 """Calls a function that waits, and raises TimeoutError if that takes too long."""
 
 
-async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: Target) -> None:
-    """Install the suite's manifests, and call `then` for the rest. Raises ExploreError."""
+async def set_up(
+    case: Case, set_up_rest: Callable[[Target], Awaitable[None]], target: Target
+) -> None:
+    """Install the suite's manifests, then call `set_up_rest`. Raises ExploreError."""
     namespace = case.suite.namespace
     if namespace not in ("", target.namespace):
         raise ExploreError(f"{case.suite_path}: namespace: pass --namespace {namespace}")
     for document in case.manifests:
         await _apply(document, target, "default")
-    await then(target)
+    await set_up_rest(target)
 
 
 async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
@@ -84,8 +85,7 @@ async def _apply(document: Document, target: Target, default_namespace: str) -> 
     tree = document.tree
     reference = document.reference
 
-    async def write() -> Json:
-        """Write the object once. `resource` and `namespace` are set below, before the call."""
+    async def write(resource: Resource, namespace: str) -> Json:
         if reference.name:
             with suppress(NotFound):
                 return await client.patch_raw(resource, reference.name, tree, namespace)
@@ -98,7 +98,7 @@ async def _apply(document: Document, target: Target, default_namespace: str) -> 
 
     with attribute_errors_to(document.path, reference.kind, reference.api_version):
         resource, namespace = await _locate(reference, target, default_namespace)
-        await write_with_retry(write, target)
+        await write_with_retry(partial(write, resource, namespace), target)
 
 
 class _Run:
@@ -109,8 +109,13 @@ class _Run:
         self._target = target
         self._client = target.connection.client
         self.timeout_s = case.suite.timeout if case.suite.timeout > 0 else TIMEOUT_S
+        inherited_env = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(HELM_OVERRIDE_PREFIXES)
+        }
         self._env = {
-            **{name: value for name, value in os.environ.items() if not name.startswith(OVERRIDES)},
+            **inherited_env,
             "NAMESPACE": target.namespace,
             # A copy, because commands may change it.
             "KUBECONFIG": str(accounts.in_namespace(target.spec.kubeconfig, directory, "default")),
@@ -120,7 +125,7 @@ class _Run:
 
     async def perform(self, step: CaseStep, timeout_s: float) -> None:
         await self._delete(step, timeout_s)
-        for index, command in enumerate(step.step.commands):
+        for index, command in enumerate(step.test_step.commands):
             await self._run_step_command(command, f"{step.step_path}: commands[{index}]")
         for document in step.applies:
             await _apply(document, self._target, self._target.namespace)
@@ -150,7 +155,7 @@ class _Run:
         source = f"{step.step_path}: delete"
         target = self._target
         to_delete = []
-        for reference in step.step.delete:
+        for reference in step.test_step.delete:
             with attribute_errors_to(source, reference.kind, reference.api_version):
                 resource, namespace = await _locate(reference, target, target.namespace)
                 for obj in await self._find(reference):
@@ -181,13 +186,13 @@ class _Run:
         selector = f"metadata.name={metadata['name']}"
         with suppress(NotFound):  # the CRD was deleted too
             while True:
-                items, since = await client.list_raw_at(
+                items, list_version = await client.list_raw_at(
                     resource, namespace, field_selector=selector
                 )
                 if all(item["metadata"]["uid"] != metadata["uid"] for item in items):
                     return
                 events = client.watch_raw(
-                    resource, namespace, resource_version=since, field_selector=selector
+                    resource, namespace, resource_version=list_version, field_selector=selector
                 )
                 async with aclosing(events):
                     async for event in events:
@@ -247,13 +252,13 @@ class _Run:
             for documents, is_error in ((step.asserts, False), (step.errors, True)):
                 for document in documents:
                     tree = document.tree
-                    actual = await self._read(document.path, document.reference)
+                    actual = await self._find_for_assertion(document.path, document.reference)
                     if problem := violation(document.reference, tree, actual, is_error=is_error):
                         return f"{document.path}: {problem}"
             path = step.checks_path
             objects = {}
             for reference in step.checks.resource_refs:
-                if not (actual := await self._read(path, reference)):
+                if not (actual := await self._find_for_assertion(path, reference)):
                     return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"
                 objects[reference.ref] = actual[0]
             # `programs` are the compiled CEL expressions, which refer to `objects` by name.
@@ -270,7 +275,7 @@ class _Run:
             return str(error)
         return ""
 
-    async def _read(self, path: Path | None, reference: Reference) -> list[Json]:
+    async def _find_for_assertion(self, path: Path | None, reference: Reference) -> list[Json]:
         with attribute_errors_to(path, reference.kind, reference.api_version):
             return await self._find(reference)
 

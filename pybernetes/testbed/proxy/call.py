@@ -31,7 +31,7 @@ from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import MessageTooBig, Reply
 
-from ..core.faults import Faults, SetFault, status_of
+from ..core.faults import Faults, Injection, status_of
 from ..core.requests import RequestLog
 from . import messages
 from .activity import Activity
@@ -47,7 +47,7 @@ _DROPPED_PARAMETERS: Final = ("resourceVersion", "limit", "watch", "sendInitialE
 
 `limit` is among them because old revisions come from the watch cache, which does not paginate.
 """
-_METADATA: Final = "as=PartialObjectMetadata"
+_AS_METADATA_ONLY: Final = "as=PartialObjectMetadata"
 _NO_CONTENT: Final = Content()
 
 
@@ -70,10 +70,10 @@ class Session:
 
 async def refuse(reply: Reply, status: Json) -> None:
     """Respond with a Status. It is JSON, which clients that ask for protobuf accept too."""
-    fields = [("Content-Type", "application/json")]
+    headers = [("Content-Type", "application/json")]
     if seconds := status.get("details", {}).get("retryAfterSeconds"):
-        fields.append(("Retry-After", str(seconds)))
-    await reply.respond(status["code"], fields, orjson.dumps(status))
+        headers.append(("Retry-After", str(seconds)))
+    await reply.respond(status["code"], headers, orjson.dumps(status))
 
 
 class Call:
@@ -90,32 +90,32 @@ class Call:
         # a generated name counts by its generateName prefix. Only the response may reveal that, so
         # both numbers are kept until `_record`.
         self._occurrence_by_name, self._occurrence_by_prefix = session.log.count(request)
-        self._hit = session.faults.pick(request, now)
+        self._injection = session.faults.pick(request, now)
         """The fault that hits this request, if any."""
-        self._action = self._hit.fault.action if self._hit else ""
+        self._action = self._injection.fault.action if self._injection else ""
         self.request = replace(request, time=now, fault=self._action)
         self._is_websocket_watch = request.verb == "watch" and incoming.upgrade == "websocket"
         self._revision_before = 0
         """The highest resourceVersion seen before the request was sent, which reveals a no-op."""
         self._is_recorded = False
         self._initial_events: list[bytes] = []
-        self._in_flight = ExitStack()
+        self._busy_scope = ExitStack()
         """While this stack is open, the operator does not count as idle."""
 
     async def run(self) -> bool:
         """Serve the request. Return False if the client must be cut off without a full response."""
         try:
-            if self._hit and self._action == "delay":
-                await self._delay(self._hit)
+            if self._injection and self._action == "delay":
+                await self._delay(self._injection)
             counts_as_work = not self.request.is_heartbeat  # leader election is not work
-            self._in_flight.enter_context(self._session.activity.busy(counts=counts_as_work))
+            self._busy_scope.enter_context(self._session.activity.busy(counts=counts_as_work))
             if self._session.ended.is_set():
                 return False
             if self._action == "kill_before":
                 self._session.kill()
                 return False
-            if self._hit and self._action == "fail":
-                status = status_of(self._hit.fault.code, self.request)
+            if self._injection and self._action == "fail":
+                status = status_of(self._injection.fault.code, self.request)
                 self._record(status["code"], Content(message=status["message"]))
                 await refuse(self._reply, status)
                 return True
@@ -130,27 +130,27 @@ class Call:
             return True
         finally:
             self._record()
-            self._in_flight.close()
+            self._busy_scope.close()
 
-    async def _delay(self, hit: SetFault) -> None:
+    async def _delay(self, injection: Injection) -> None:
         """Hold the request until its delay is over, its fault is removed, or the operator ends."""
         session = self._session
-        seconds = hit.fault.seconds
+        seconds = injection.fault.seconds
         changed = asyncio.Event()
-        session.faults.hit(hit)  # counts that the fault has taken effect
+        session.faults.record_hit(injection)
         session.faults.listeners.append(changed.set)
         try:
             # A delay without a duration is not counted as work, or the operator would never be
             # idle.
             with session.activity.busy(counts=seconds is not None), suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
-                    while not hit.is_removed and not session.ended.is_set():
+                    while not injection.is_removed and not session.ended.is_set():
                         changed.clear()
                         await changed.wait()
         finally:
             session.faults.listeners.remove(changed.set)
 
-    def _target_and_fields(self, verb: str) -> tuple[str, list[tuple[str, str]]]:
+    def _upstream_target_and_headers(self, verb: str) -> tuple[str, list[tuple[str, str]]]:
         """Return the request target and the headers to send upstream.
 
         `verb` is the request's own, except that a stale streaming list is sent as a list and then
@@ -159,16 +159,16 @@ class Call:
         incoming = self._incoming
         target = http.split_target(incoming.target).decode("latin-1")
         lines = ((name, value) for name in incoming.headers for value in incoming.headers.all(name))
-        fields = end_to_end(lines)  # without the hop-by-hop headers
-        if self._hit and self._action == "stale_list":
+        headers = end_to_end(lines)  # without the hop-by-hop headers
+        if self._injection and self._action == "stale_list":
             path, _, _ = target.partition("?")
-            target = f"{path}?{self._stale_query(verb, self._hit.revision)}"
+            target = f"{path}?{self._stale_query(verb, self._injection.revision)}"
             if self.request.verb == "watch":
-                fields = [(name, value) for name, value in fields if name.lower() != "accept"]
-                fields.append(("Accept", self._json_media_type(verb)))
+                headers = [(name, value) for name, value in headers if name.lower() != "accept"]
+                headers.append(("Accept", self._json_media_type(verb)))
         if incoming.upgrade and not self._is_websocket_watch:
-            fields += [("Connection", "Upgrade"), ("Upgrade", incoming.header("upgrade"))]
-        return target, fields
+            headers += [("Connection", "Upgrade"), ("Upgrade", incoming.header("upgrade"))]
+        return target, headers
 
     def _stale_query(self, verb: str, revision: int) -> str:
         """Return the request's query, changed to list at an old revision or to watch from it."""
@@ -183,15 +183,15 @@ class Call:
 
     def _json_media_type(self, verb: str) -> str:
         """Return the JSON form of what the client accepts; protobuf clients accept JSON too."""
-        if _METADATA not in self._incoming.header("accept"):
+        if _AS_METADATA_ONLY not in self._incoming.header("accept"):
             return "application/json"
         suffix = "List" if verb == "list" else ""
-        return f"application/json;{_METADATA}{suffix};g=meta.k8s.io;v=v1"
+        return f"application/json;{_AS_METADATA_ONLY}{suffix};g=meta.k8s.io;v=v1"
 
-    async def _list_stale(self) -> None:
+    async def _load_stale_initial_events(self) -> None:
         """Read the objects of a stale streaming list. Raises Unavailable."""
-        target, fields = self._target_and_fields("list")
-        async with self._session.upstream.send("GET", target, fields, b"") as response:
+        target, headers = self._upstream_target_and_headers("list")
+        async with self._session.upstream.send("GET", target, headers, b"") as response:
             body = b"".join([chunk async for chunk in response.exchange.body()])
         if response.head.status != 200:
             raise Unavailable(messages.content_of(body).message)
@@ -199,13 +199,14 @@ class Call:
 
     async def _forward(self) -> bool:
         """Send the request upstream, and relay the response. The result is that of `run`."""
-        if (self._action, self.request.verb) == ("stale_list", "watch"):
-            await self._list_stale()
+        is_stale_streaming_list = self._action == "stale_list" and self.request.verb == "watch"
+        if is_stale_streaming_list:
+            await self._load_stale_initial_events()
         session = self._session
-        target, fields = self._target_and_fields(self.request.verb)
+        target, headers = self._upstream_target_and_headers(self.request.verb)
         self._revision_before = session.log.revisions.get(self.request.group, 0)
         async with session.upstream.send(
-            self._incoming.method, target, fields, self._body
+            self._incoming.method, target, headers, self._body
         ) as response:
             head = response.head
             body = None
@@ -220,7 +221,7 @@ class Call:
             if body is not None and self._incoming.method != "HEAD":
                 await self._reply.respond(head.status, end_to_end(head.fields), body)
                 return True
-            self._in_flight.close()  # an open stream is not work: even an idle operator has some
+            self._busy_scope.close()  # an open stream is not work: even an idle operator has some
             if is_watch:
                 await self._relay_watch(response)
             elif head.status == SWITCHING_PROTOCOLS:
@@ -257,8 +258,8 @@ class Call:
             ),
             is_starting=not self._session.has_listed.is_set(),
         )
-        if self._hit and self._action != "delay":  # a delay was counted when it began
-            self._session.faults.hit(self._hit)
+        if self._injection and self._action != "delay":  # a delay was counted when it began
+            self._session.faults.record_hit(self._injection)
 
     async def _relay_body(self, response: Response) -> None:
         head = response.head
@@ -272,16 +273,16 @@ class Call:
 
     async def _relay_watch(self, response: Response) -> None:
         session = self._session
-        fields = end_to_end(response.head.fields)
+        headers = end_to_end(response.head.fields)
         is_protobuf = any(
-            name.lower() == "content-type" and "protobuf" in value for name, value in fields
+            name.lower() == "content-type" and "protobuf" in value for name, value in headers
         )
         relay = WatchRelay(
             self.request, session.faults, session.log, session.activity, is_protobuf=is_protobuf
         )
         chunks = response.exchange.body()
         if not self._is_websocket_watch:
-            self._reply.start(response.head.status, fields)
+            self._reply.start(response.head.status, headers)
             await relay.run(self._initial_events, chunks, self._reply.write)
             self._reply.end()
             return

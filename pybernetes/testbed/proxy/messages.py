@@ -23,13 +23,13 @@ from pybernetes.schema.wire_parts import parts
 from pybernetes.services.apiserver.http import paths
 from pybernetes.transport.http.query import Query
 
-from ..core.requests import RANDOM, STREAMS, WRITE_VERBS, Request
+from ..core.requests import RANDOM_SUFFIX, STREAM_SUBRESOURCES, WRITE_VERBS, Request
 
-_REVIEWS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+_REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 """The API groups in which a create only asks a question."""
-_STORE_NOTHING: Final = (*STREAMS, "proxy", "token")
+_SUBRESOURCES_WITHOUT_STORAGE: Final = (*STREAM_SUBRESOURCES, "proxy", "token")
 """The subresources whose writes store no object."""
-_EXPIRED: Final = "too old resource version: injected fault"
+_EXPIRED_MESSAGE: Final = "too old resource version: injected fault"
 
 # Field numbers of Kubernetes' protobuf messages, which are read without a schema.
 _METADATA_FIELD: Final = 1  # the same in every kind
@@ -82,15 +82,18 @@ class Content:
 def describe(method: str, path: str, query: Query, body: bytes) -> Request:
     """Return the log entry for an arriving request.
 
-    If the API server has yet to generate the name, RANDOM stands for its suffix: `web-?????`.
+    A name that the API server has yet to generate ends in RANDOM_SUFFIX: `web-?????`.
     """
     parsed = paths.parse(path)
     if parsed is None:  # not the path of a resource
         return Request(method.lower(), name=path)
     verb = paths.verb_of(method, parsed, query)
     content = content_of(body) if verb == "create" and not parsed.name else Content()
-    name_pattern = content.generate_name + RANDOM if content.generate_name else ""
-    stores_object = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
+    name_pattern = content.generate_name + RANDOM_SUFFIX if content.generate_name else ""
+    stores_object = (
+        parsed.group not in _REVIEW_GROUPS
+        and parsed.subresource not in _SUBRESOURCES_WITHOUT_STORAGE
+    )
     is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
     version = query.text("resourceVersion")
     is_streaming_list = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
@@ -122,10 +125,10 @@ def content_of(body: bytes) -> Content:
     """Parse a body. A malformed one counts as empty, and is left to the API server to refuse."""
     with suppress(ValueError, IndexError, RecursionError, msgspec.MsgspecError):
         if body.startswith(wire.PREFIX):
-            return _content(_from_protobuf(body))
+            return _content_of_decoded(_from_protobuf(body))
         if body.lstrip().startswith(b"{"):
-            return _content(msgspec.json.decode(body, type=_Object))
-        return _content(msgspec.convert(yaml_values.load(body), _Object))
+            return _content_of_decoded(msgspec.json.decode(body, type=_Object))
+        return _content_of_decoded(msgspec.convert(yaml_values.load(body), _Object))
     return Content()
 
 
@@ -154,16 +157,17 @@ def _bytes_field(message: dict[int, int | bytes], number: int) -> bytes:
     return value if isinstance(value, bytes) else b""
 
 
-def _content(obj: _Object) -> Content:
+def _content_of_decoded(obj: _Object) -> Content:
     """Extract the `Content` from a decoded body."""
     metadata = obj.metadata or _Metadata()
     name = metadata.name or ""
     version = metadata.resource_version or ""
     # The API server shortens a long generateName, to leave room for the suffix. To get the
     # shortened prefix, generate a name in the same way, and remove the suffix again.
-    prefix = names.generated(metadata.generate_name or "", RANDOM).removesuffix(RANDOM)
+    sample_name = names.generated(metadata.generate_name or "", RANDOM_SUFFIX)
+    prefix = sample_name.removesuffix(RANDOM_SUFFIX)
     # A StatefulSet's pods have a generateName too, but are named by the controller.
-    is_generated = not name or name[: -len(RANDOM)] == prefix
+    is_generated = not name or name[: -len(RANDOM_SUFFIX)] == prefix
     return Content(
         name=name,
         generate_name=prefix if is_generated else "",
@@ -214,7 +218,7 @@ def read_event(event: bytes, *, is_protobuf: bool) -> tuple[str, int]:
             body = _bytes_field(raw_extension, _RAW_EXTENSION_BYTES)
             return _bytes_field(message, _WATCH_EVENT_TYPE).decode(), content_of(body).revision
         decoded = msgspec.json.decode(event, type=_Event)
-        return decoded.type, _content(decoded.object).revision
+        return decoded.type, _content_of_decoded(decoded.object).revision
     return "", 0
 
 
@@ -230,7 +234,7 @@ def initial_events(list_body: bytes) -> list[bytes]:
 
 def expired_event(*, is_protobuf: bool) -> bytes:
     """Return the event that ends a watch whose resourceVersion has been compacted."""
-    status: Json = errors.Gone(_EXPIRED).to_status()
+    status: Json = errors.Gone(_EXPIRED_MESSAGE).to_status()
     if not is_protobuf:
         return orjson.dumps({"type": "ERROR", "object": status}) + b"\n"
     from pybernetes.services.apiserver.wire import protobuf  # loads the schema

@@ -29,7 +29,7 @@ from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
 from pybernetes.transport.http.reply import Reply
 
-from ..core.faults import Fault, Faults, SetFault
+from ..core.faults import Fault, Faults, Injection
 from ..core.requests import Request, RequestLog
 from .activity import Activity
 from .call import BODY_BYTES_MAX, Call, Session, refuse
@@ -38,7 +38,7 @@ from .upstream import Upstream
 HOST: Final = "127.0.0.1"
 CALLS_MAX: Final = 10_000
 """The most requests in progress, including held ones and watches; further ones get 503."""
-NO_GRPC: Final = (
+NO_GRPC_MESSAGE: Final = (
     "the fault proxy forwards only Kubernetes' REST API, not gRPC; "
     "give a program that uses pybernetes.client the cluster's own kubeconfig"
 )
@@ -87,7 +87,7 @@ class FaultProxy:
         """The requests so far; a watch is listed once it has opened."""
         return tuple(self.log.requests)
 
-    def add(self, fault: Fault) -> SetFault:
+    def add(self, fault: Fault) -> Injection:
         """Activate a fault, and return the handle that `faults.remove` takes.
 
         A `stale_list` returns the objects as of the newest resourceVersion that the proxy has seen
@@ -116,7 +116,7 @@ class FaultProxy:
                 task.cancel()
         self._start_session()
 
-    def _kill(self) -> None:
+    def _kill_and_disconnect(self) -> None:
         if self.on_kill is not None:
             self.on_kill()
         self.disconnect()
@@ -128,7 +128,7 @@ class FaultProxy:
             faults=self.faults,
             log=self.log,
             activity=self._activity,
-            kill=self._kill,
+            kill=self._kill_and_disconnect,
             ended=asyncio.Event(),
         )
         self._token = secrets.token_hex(16)
@@ -139,7 +139,7 @@ class FaultProxy:
             "kind": "Config",
             "current-context": _NAME,
             "contexts": [{"name": _NAME, "context": context}],
-            "clusters": [{"name": _NAME, "cluster": self._cluster}],
+            "clusters": [{"name": _NAME, "cluster": self._kubeconfig_cluster}],
             "users": [{"name": _NAME, "user": {"token": self._token}}],
         }
         draft = self.kubeconfig.with_suffix(".new")
@@ -162,7 +162,7 @@ class FaultProxy:
             serving = loop.create_task(self._serve(context, port, stop), name=_NAME)
             stack.push_async_callback(lambda: serving)  # on exit, await it after `stop` is set
             stack.callback(stop.set)
-            self._cluster = {
+            self._kubeconfig_cluster = {
                 "server": f"https://{HOST}:{await port}",
                 "certificate-authority-data": base64.b64encode(ca).decode(),
             }
@@ -221,6 +221,8 @@ class FaultProxy:
 
     async def _refuse_grpc(self, incoming: http.Request, reply: Reply) -> None:
         now = time.monotonic()
-        self.log.append(Request("post", name=incoming.path, code=501, message=NO_GRPC, time=now))
-        status = (("grpc-status", _FAILED_PRECONDITION), ("grpc-message", NO_GRPC))
+        self.log.append(
+            Request("post", name=incoming.path, code=501, message=NO_GRPC_MESSAGE, time=now)
+        )
+        status = (("grpc-status", _FAILED_PRECONDITION), ("grpc-message", NO_GRPC_MESSAGE))
         await reply.respond(200, (("content-type", GRPC.decode()), *status))

@@ -22,7 +22,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.reply import Disconnected
 
-from ..core.faults import Faults, SetFault
+from ..core.faults import Faults, Injection
 from ..core.requests import Request, RequestLog
 from . import messages
 from .activity import Activity
@@ -63,8 +63,8 @@ class WatchRelay:
         # are passed to `run` as `initial` instead, and the API server sends only changes.
         self._is_listing = request.allows_stale and request.fault != "stale_list"
         """Whether the events are still those of a streaming list, which no watch fault delays."""
-        self._ending_fault: SetFault | None = None
-        self._earlier_faults = set(faults.all)
+        self._ended_by: Injection | None = None
+        self._earlier_injections = set(faults.injections)
         """The faults that were set before this watch opened."""
         self._wake = asyncio.Event()
 
@@ -79,7 +79,7 @@ class WatchRelay:
         self._on_faults_changed()
         try:
             async with TaskGroup() as tasks:
-                reading = tasks.create_task(self._read(chunks))
+                reading = tasks.create_task(self._read_upstream(chunks))
                 with suppress(Disconnected):
                     for event in initial:
                         await send(event)
@@ -87,9 +87,9 @@ class WatchRelay:
                 reading.cancel()
         finally:
             self._faults.listeners.remove(self._on_faults_changed)
-        if self._ending_fault is not None:
+        if self._ended_by is not None:
             with self._activity.busy():
-                if self._ending_fault.fault.action == "expire_watch":
+                if self._ended_by.fault.action == "expire_watch":
                     await send(messages.expired_event(is_protobuf=self._is_protobuf))
 
     def _on_faults_changed(self) -> None:
@@ -98,14 +98,14 @@ class WatchRelay:
         Such a fault ends all matching watches that are open when it is set. If none is open, it
         ends only the next watch that opens.
         """
-        for fault in self._faults.selecting(self._request, "end_watch", "expire_watch"):
-            is_used_up = fault.hits and fault in self._earlier_faults
-            if self._ending_fault is None and not is_used_up:
-                self._ending_fault = fault
-                self._faults.hit(fault)
+        for injection in self._faults.selecting(self._request, "end_watch", "expire_watch"):
+            is_used_up = injection.hits and injection in self._earlier_injections
+            if self._ended_by is None and not is_used_up:
+                self._ended_by = injection
+                self._faults.record_hit(injection)
         self._wake.set()
 
-    async def _read(self, chunks: AsyncGenerator[bytes, None]) -> None:
+    async def _read_upstream(self, chunks: AsyncGenerator[bytes, None]) -> None:
         buffer = bytearray()
         try:
             with suppress(OSError, Unavailable):  # the client resumes a watch that was cut off
@@ -122,29 +122,29 @@ class WatchRelay:
             self._wake.set()
 
     def _enqueue(self, event: bytes) -> None:
-        kind, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
+        event_type, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
         # The log keeps the newest resourceVersion that the proxy has seen.
         self._log.note_revision(self._request, revision)
-        is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
+        is_work = event_type != "BOOKMARK" and not self._request.is_heartbeat
         arrived_at = None if self._is_listing else time.monotonic()
-        if kind == "BOOKMARK":  # the first one ends the initial events
+        if event_type == "BOOKMARK":  # the first one ends the initial events
             self._is_listing = False
         elif arrived_at:
             # Only count the hits here; `_deliver` applies the delay.
-            for fault in self._faults.selecting(self._request, "delay_watch"):
-                self._faults.hit(fault)
+            for injection in self._faults.selecting(self._request, "delay_watch"):
+                self._faults.record_hit(injection)
         self._events.append(_QueuedEvent(arrived_at, event, is_work))
         self._wake.set()
 
     async def _deliver(self, send: Callable[[bytes], Awaitable[None]]) -> None:
         """Send each event when it is due, until a fault or the API server ends the watch."""
-        while self._ending_fault is None and (self._events or not self._has_upstream_ended):
+        while self._ended_by is None and (self._events or not self._has_upstream_ended):
             self._wake.clear()
             if not self._events:
                 await self._wake.wait()
                 continue
             arrived_at, event, is_work = self._events[0]
-            due_at = self._faults.event_time(self._request, arrived_at) if arrived_at else 0
+            due_at = self._faults.delivery_time(self._request, arrived_at) if arrived_at else 0
             wait_s = due_at - time.monotonic()
             # The wait is infinite while a fault holds the event until that fault is removed. This
             # does not count as busy, or a test that waits for an idle operator would hang.

@@ -23,7 +23,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Pyb
 from pybernetes.testbed.core.faults import Fault
 from pybernetes.testbed.proxy import messages
-from pybernetes.testbed.proxy.server import NO_GRPC, FaultProxy
+from pybernetes.testbed.proxy.server import NO_GRPC_MESSAGE, FaultProxy
 from tests.support.waiting import eventually
 
 MERGE = "application/merge-patch+json"
@@ -152,7 +152,7 @@ async def test_a_request_for_a_generated_name_is_found_again_in_another_run(
     await run()
     last = proxy.requests[-1]
     assert (last.verb, last.stable_name, last.occurrence) == ("patch", "web-?????", 2)
-    proxy.add(Fault.at("fail", last, code=409))
+    proxy.add(Fault.for_request("fail", last, code=409))
     with pytest.raises(errors.Conflict):
         await run()
     assert [each.code for each in proxy.requests[4:]] == [201, 200, 201, 409]
@@ -332,7 +332,7 @@ async def test_grpc_is_refused_with_the_reason(proxy: FaultProxy) -> None:
     async with open_connection(proxy.kubeconfig) as connection:
         with pytest.raises(errors.ApiError, match="only Kubernetes' REST API"):
             await connection.client.api_resources()
-    assert {each.message for each in proxy.requests} == {NO_GRPC}
+    assert {each.message for each in proxy.requests} == {NO_GRPC_MESSAGE}
 
 
 async def test_an_api_server_that_is_down_gives_503(pyb: Pyb, tmp_path: Path) -> None:

@@ -50,7 +50,7 @@ def test_the_goals_of_kubectl_are_accepted(until: str) -> None:
 def test_an_unmet_goal_says_what_the_object_has_instead(until: str, instead: str) -> None:
     goal = goal_of(until)
     assert not goal.test(OBJECT)
-    assert goal.instead(OBJECT).endswith(instead)
+    assert goal.describe_actual(OBJECT).endswith(instead)
 
 
 @pytest.mark.parametrize(

@@ -54,13 +54,13 @@ def test_a_stale_list_holds_the_watch_only_after_it_has_been_served() -> None:
     faults = Faults()
     faults.add(Fault("stale_list", seconds=2), revision=7)
     assert faults.pick(Request("list", "", "secrets"), 1.0) is None
-    assert faults.event_time(WATCH, 5.0) == 5.0
+    assert faults.delivery_time(WATCH, 5.0) == 5.0
     assert faults.pick(Request("list", "", "secrets", allows_stale=True), 10.0)
-    assert [faults.event_time(WATCH, at) for at in (11.0, 13.0)] == [12.0, 13.0]
+    assert [faults.delivery_time(WATCH, at) for at in (11.0, 13.0)] == [12.0, 13.0]
     faults.add(Fault("delay_watch", seconds=3))
-    assert faults.event_time(WATCH, 13.0) == 16.0
+    assert faults.delivery_time(WATCH, 13.0) == 16.0
     faults.add(Fault("delay_watch"))
-    assert faults.event_time(WATCH, 13.0) == math.inf
+    assert faults.delivery_time(WATCH, 13.0) == math.inf
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_an_invalid_fault_is_refused(action: Any, options: dict[str, Any], messa
 
 def test_a_fault_prints_as_the_statement_that_sets_it() -> None:
     odd = Request("patch", "", "secrets", "", "shop", 'a"*', occurrence=2)
-    fault = Fault.at("fail", odd, code=409)
+    fault = Fault.for_request("fail", odd, code=409)
     assert fault.line("shop") == (
         'pyb.faults.fail("patch", "secrets", name="a\\"[*]", namespace=pyb.namespace,'
         " occurrence=2, code=409)"
@@ -127,10 +127,10 @@ def test_a_fault_that_never_fired_is_explained(fault: Fault, reason: str) -> Non
 def test_listeners_hear_of_a_new_fault_and_of_its_first_hit() -> None:
     faults = Faults()
     heard = []
-    faults.listeners.append(lambda: heard.append(faults.all[0].hits))
+    faults.listeners.append(lambda: heard.append(faults.injections[0].hits))
     fault = faults.add(Fault("fail"))
     for _ in range(2):
-        faults.hit(fault)
+        faults.record_hit(fault)
     assert heard == [0, 1]
     with pytest.raises(ValueError, match="no resourceVersion is known"):
         faults.add(Fault("stale_list", resource="secrets"))

@@ -30,7 +30,7 @@ def test_a_finding_is_a_timeline_that_ends_with_the_difference_and_a_test() -> N
     failed = replace(attempt(KILL, MISSING), has_restarted=True)
     step = replace(failed.activities[1], requests=(write,), notes=((2, "it starts again"),))
     failed = replace(failed, activities=(failed.activities[0], step))
-    assert findings.of_group([failed, attempt(FAIL, MISSING)], START).text.splitlines() == [
+    assert findings.for_attempts([failed, attempt(FAIL, MISSING)], START).text.splitlines() == [
         "kill after create secrets ns/a in step 1: Service ns/a is missing",
         "    step 1: create",
         "      create secrets ns/a: 201, the operator is killed before it gets the response",

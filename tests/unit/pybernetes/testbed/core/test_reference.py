@@ -230,4 +230,4 @@ def test_an_observed_generation_must_be_current_if_that_of_the_references_is(
 
 def test_a_timestamp_that_only_some_runs_have_is_no_finding() -> None:
     reference = learn(widget(), widget(), widget(spec={"added": "2026-01-02T03:04:05Z"}))
-    assert findings.of_races([*reference.races.values()], []) == []
+    assert findings.for_races([*reference.races.values()], []) == []
