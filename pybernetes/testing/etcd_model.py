@@ -41,7 +41,7 @@ class _KeyHistory:
     revisions: list[int] = field(default_factory=list)
     states: list[KeyValue | None] = field(default_factory=list)
 
-    def at(self, revision: int) -> KeyValue | None:
+    def state_at(self, revision: int) -> KeyValue | None:
         index = bisect_right(self.revisions, revision)
         return self.states[index - 1] if index else None
 
@@ -59,7 +59,7 @@ class World:
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
         self.events: dict[int, tuple[Event, ...]] = {}
-        self._keys: dict[bytes, _KeyHistory] = {}
+        self._history_by_key: dict[bytes, _KeyHistory] = {}
 
     @classmethod
     def of(cls, events: Mapping[int, Iterable[Event]]) -> "World":
@@ -100,20 +100,23 @@ class World:
         self.events[revision] = events
 
     def _history_of(self, key: bytes) -> _KeyHistory:
-        return self._keys.setdefault(key, _KeyHistory())
+        return self._history_by_key.setdefault(key, _KeyHistory())
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
         """Return a key's record at a revision."""
-        entry = self._keys.get(key)
-        return entry.at(revision) if entry else None
+        entry = self._history_by_key.get(key)
+        return entry.state_at(revision) if entry else None
 
     def range(self, key: bytes, end: bytes, revision: int) -> list[KeyValue]:
         """Return the records of a key range at a revision, sorted by key."""
         if not end:
             record = self.get(key, revision)
             return [record] if record else []
-        keys = sorted(name for name in self._keys if covers(key, end, name))
-        return [state for name in keys if (state := self._keys[name].at(revision))]
+        keys = sorted(
+            candidate for candidate in self._history_by_key if covers(key, end, candidate)
+        )
+        records = (self._history_by_key[covered].state_at(revision) for covered in keys)
+        return [record for record in records if record]
 
     def leased(self, lease: int, revision: int) -> set[bytes]:
         """Return the keys attached to a lease at a revision."""

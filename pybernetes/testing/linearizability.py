@@ -83,9 +83,8 @@ def check(
     steps_max: int = STEPS_MAX,
 ) -> Result[Q, A]:
     """Search for an order of these operations that respects real time and the model."""
-    return _Search(
-        sorted(operations, key=lambda operation: operation.invoked), model, steps_max
-    ).run()
+    by_invocation = sorted(operations, key=lambda operation: operation.invoked)
+    return _Search(by_invocation, model, steps_max).run()
 
 
 def partition(
@@ -133,6 +132,10 @@ class _Frame(Generic[S]):
     choices: list[tuple[int, S]]
     """The untried next steps: the index of an operation, and the state after it."""
 
+    def is_linearized(self, index: int) -> bool:
+        """Return whether an operation at or after `base` is linearized."""
+        return bool((self.mask >> (index - self.base)) & 1)
+
 
 class _Search(Generic[S, Q, A]):
     """A depth-first search; operations are indexed in order of invocation."""
@@ -148,7 +151,7 @@ class _Search(Generic[S, Q, A]):
     def run(self) -> Result[Q, A]:
         stack = [self._frame(base=0, mask=0, state=self._model.initial)]
         order: list[int] = []
-        longest: list[int] = []
+        longest_order: list[int] = []
         seen: set[tuple[int, int, S]] = set()
         while stack:
             frame = stack[-1]
@@ -166,12 +169,12 @@ class _Search(Generic[S, Q, A]):
             seen.add((base, mask, state))
             self._steps += 1
             if self._steps > self._steps_max:
-                return self._result(Verdict.UNDECIDED, longest)
+                return self._result(Verdict.UNDECIDED, longest_order)
             order.append(index)
             stack.append(self._frame(base, mask, state))
-            if len(order) > len(longest):
-                longest = order.copy()
-        return self._result(Verdict.VIOLATION, longest)
+            if len(order) > len(longest_order):
+                longest_order = order.copy()
+        return self._result(Verdict.VIOLATION, longest_order)
 
     def _result(self, verdict: Verdict, order: list[int]) -> Result[Q, A]:
         return Result(verdict, tuple(self._operations[index] for index in order), self._steps)
@@ -181,7 +184,7 @@ class _Search(Generic[S, Q, A]):
         return all(
             self._operations[index].returned == inf
             for index in range(frame.base, len(self._operations))
-            if not (frame.mask >> (index - frame.base)) & 1  # not linearized yet
+            if not frame.is_linearized(index)
         )
 
     def _frame(self, base: int, mask: int, state: S) -> _Frame[S]:
@@ -191,16 +194,16 @@ class _Search(Generic[S, Q, A]):
         linearized yet returned before it was invoked.
         """
         enabled: list[int] = []
-        first_return = inf
+        earliest_return = inf
         for index in range(base, len(self._operations)):
             operation = self._operations[index]
-            if operation.invoked > first_return:
+            if operation.invoked > earliest_return:
                 break
             is_linearized = (mask >> (index - base)) & 1
             if not is_linearized:
                 enabled.append(index)
-                first_return = min(first_return, operation.returned)
-        enabled = [index for index in enabled if self._operations[index].invoked <= first_return]
+                earliest_return = min(earliest_return, operation.returned)
+        enabled = [index for index in enabled if self._operations[index].invoked <= earliest_return]
         # Choices are popped from the end, so the operation that returned first is tried first.
         enabled.sort(key=lambda index: self._operations[index].returned, reverse=True)
         choices: list[tuple[int, S]] = []
@@ -210,12 +213,12 @@ class _Search(Generic[S, Q, A]):
             is_indeterminate = operation.answer is None and operation.returned == inf
             if is_indeterminate and operation.request in tried_requests:
                 continue  # equivalent to one already tried
-            after = self._model.step(state, operation.request, operation.answer)
+            next_states = self._model.step(state, operation.request, operation.answer)
             if is_indeterminate:
                 tried_requests.append(operation.request)
                 # a no-op is equivalent to never happening
-                after = [next_state for next_state in after if next_state != state]
-            choices += [(index, next_state) for next_state in after]
+                next_states = [next_state for next_state in next_states if next_state != state]
+            choices += [(index, next_state) for next_state in next_states]
         return _Frame(base, mask, state, choices)
 
 

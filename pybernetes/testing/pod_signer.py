@@ -58,18 +58,20 @@ class Signer:
         self.name = name
         self._clock = clock
         self._refresh_early = refresh_early
-        self._key = ec.generate_private_key(ec.SECP256R1())
-        self._id = f"{x509.random_serial_number():040x}"[-8:]  # eight random hex digits
-        self._subject = subject_of(f"sample CA {self._id}")
-        key = self._key.public_key()
+        self._ca_key = ec.generate_private_key(ec.SECP256R1())
+        self._ca_id = f"{x509.random_serial_number():040x}"[-8:]  # eight random hex digits
+        self._ca_subject = subject_of(f"sample CA {self._ca_id}")
+        key = self._ca_key.public_key()
         start = self._not_before()
-        self._ca = self._sign(self._builder(self._subject, key, start, CA_LIFETIME, is_ca=True))
+        self._ca_pem = self._sign(
+            self._builder(self._ca_subject, key, start, CA_LIFETIME, is_ca=True)
+        )
 
     def bundle(self) -> Json:
         """Return the ClusterTrustBundle of the CA."""
         return {
-            "metadata": {"name": f"{self.name.replace('/', ':')}:{self._id}"},
-            "spec": {"signerName": self.name, "trustBundle": self._ca},
+            "metadata": {"name": f"{self.name.replace('/', ':')}:{self._ca_id}"},
+            "spec": {"signerName": self.name, "trustBundle": self._ca_pem},
         }
 
     def answer(self, request: PodCertificateRequest) -> Json:
@@ -82,14 +84,14 @@ class Signer:
         start = self._not_before()
         account = spec.service_account_name
         lifetime = timedelta(seconds=min(spec.max_expiration_seconds or 0, LIFETIME_MAX_S))
-        names = (
+        alternative_names = (
             x509.UniformResourceIdentifier(f"spiffe://cluster.local/ns/{namespace}/sa/{account}"),
             x509.DNSName(f"{account}.{namespace}.svc"),
         )
         purposes = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
         builder = (
             self._builder(subject_of(spec.pod_name), key, start, lifetime, is_ca=False)
-            .add_extension(x509.SubjectAlternativeName(names), critical=False)
+            .add_extension(x509.SubjectAlternativeName(alternative_names), critical=False)
             .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         )
         refresh_at = start + (REFRESH_MARGIN if self._refresh_early else lifetime / 2)
@@ -172,11 +174,11 @@ class Signer:
             encipher_only=False,
             decipher_only=False,
         )
-        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._ca_key.public_key())
         serial = x509.random_serial_number()
         return (
             x509.CertificateBuilder(
-                issuer_name=self._subject,
+                issuer_name=self._ca_subject,
                 subject_name=subject,
                 public_key=key,
                 serial_number=serial,
@@ -190,7 +192,7 @@ class Signer:
         )
 
     def _sign(self, builder: x509.CertificateBuilder) -> str:
-        certificate = builder.sign(self._key, hashes.SHA256())
+        certificate = builder.sign(self._ca_key, hashes.SHA256())
         return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.testing.robustness.__main__ import GUARANTEES
-from pybernetes.testing.robustness.faults import CLOCK, DISK, FAULTS, NETWORK
+from pybernetes.testing.robustness.faults import CLOCK_FAULTS, DISK_FAULTS, FAULTS, NETWORK_FAULTS
 from pybernetes.testing.robustness.members import Kind
 from pybernetes.testing.robustness.network import MemberNetwork, NetworkUnavailable
 from pybernetes.testing.robustness.run import Plan, Report, run
@@ -32,11 +32,13 @@ pytestmark = [
 def available_faults() -> tuple[str, ...]:
     """Return the fault kinds that this machine and user can inject."""
     if os.geteuid() != 0:
-        return tuple(kind for kind in FAULTS if kind not in NETWORK | DISK | CLOCK)
+        return tuple(
+            kind for kind in FAULTS if kind not in NETWORK_FAULTS | DISK_FAULTS | CLOCK_FAULTS
+        )
     try:
         MemberNetwork(["s1", "s2"], random.Random()).close()
     except NetworkUnavailable:
-        return tuple(kind for kind in FAULTS if kind not in NETWORK)
+        return tuple(kind for kind in FAULTS if kind not in NETWORK_FAULTS)
     return tuple(FAULTS)
 
 

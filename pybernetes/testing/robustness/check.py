@@ -80,32 +80,34 @@ class _KeyedRequest(NamedTuple):
     request: RegisterRequest
 
 
-def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
+def check_history(history: History, guarantees: Guarantees = ALL) -> CheckResult:
     """Run all checks on a history."""
     recorded = record(history.watches)  # merges the events of the watches on all keys
     violations = list(recorded.violations)
     # Only the revisions before the first gap can be replayed.
-    complete = {
+    complete_events = {
         revision: events
         for revision, events in recorded.events.items()
         if revision <= recorded.complete_to
     }
-    if len(complete) < len(recorded.events):
+    if len(complete_events) < len(recorded.events):
         violations.append(
             f"revision {recorded.complete_to + 1} is missing, but {max(recorded.events)} was seen"
         )
     try:
-        world = World.of(complete)
+        world = World.of(complete_events)
     except Inconsistent as error:
         violations.append(f"impossible: {error}")
-        return CheckResult(tuple(violations), revisions=len(complete), searched=0, undecided=0)
+        return CheckResult(
+            tuple(violations), revisions=len(complete_events), searched=0, undecided=0
+        )
     ordered = order(history.calls, world)  # orders the calls by revision and checks each response
     violations += ordered.violations
     for watch in history.watches:
-        violations += check_watch(watch, ordered, bookmarks=promises.bookmarks)
-    if promises.leases:
+        violations += check_watch(watch, ordered, bookmarks=guarantees.bookmarks)
+    if guarantees.leases:
         violations += check_leases(
-            history.calls, ordered, recorded, rate_max=promises.clock_rate_max
+            history.calls, ordered, recorded, rate_max=guarantees.clock_rate_max
         )
     searched = undecided = 0
     # Each part holds the operations on one register.

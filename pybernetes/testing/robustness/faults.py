@@ -2,9 +2,6 @@
 
 Each fault is a coroutine that breaks something, waits for a random time, and undoes the damage. Its
 name is the one that `--faults` accepts.
-
-`target.injecting` only counts and logs a fault. `target.network` does the same, and also repairs
-the network when the last network fault ends.
 """
 
 import asyncio
@@ -18,13 +15,13 @@ from .members import Member
 from .membership import move, replace
 from .target import FaultTarget
 
-WATCH_S = 0.02
+EXIT_POLL_S = 0.02
 """The polling interval for unexpected member exits."""
 
-GIVE_UP_S = 0.5
+LATE_EXIT_S = 0.5
 """How long after its disk was full a member may still exit because of it."""
 
-ALONE_SHARE = 0.7
+NON_OVERLAPPING_SHARE = 0.7
 """The share of faults that end before the next one begins."""
 
 Fault = Callable[[FaultTarget], Coroutine[None, None, None]]
@@ -53,7 +50,7 @@ async def term(target: FaultTarget) -> None:
     """Stop a member gracefully, then restart it."""
     member = await target.pick_member()
     async with target.injecting("term", member.name):
-        await asyncio.to_thread(member.signal, signal.SIGTERM)
+        await asyncio.to_thread(member.stop_with_signal, signal.SIGTERM)
         member.start()
 
 
@@ -70,18 +67,18 @@ async def pause(target: FaultTarget) -> None:
 
 async def cut(target: FaultTarget) -> None:
     """Partition the network: isolate a member or cut one link, in one or both directions."""
-    first = await target.pick_member()
-    others = [member for member in target.members if member is not first]
+    victim = await target.pick_member()
+    others = [member for member in target.members if member is not victim]
     other = target.rng.choice(others)
     links = {
-        "both": [link for peer in others for link in ((first, peer), (peer, first))],
-        "out": [(first, peer) for peer in others],
-        "in": [(peer, first) for peer in others],
-        "pair": [(first, other), (other, first)],
-        "one-way": [(first, other)],
+        "both": [link for peer in others for link in ((victim, peer), (peer, victim))],
+        "out": [(victim, peer) for peer in others],
+        "in": [(peer, victim) for peer in others],
+        "pair": [(victim, other), (other, victim)],
+        "one-way": [(victim, other)],
     }
     kind = target.rng.choice(list(links))
-    async with target.network(f"cut-{kind}", f"{first.name} {other.name}") as network:
+    async with target.injecting_in_network(f"cut-{kind}", f"{victim.name} {other.name}") as network:
         for sender, receiver in links[kind]:
             await asyncio.to_thread(network.cut, sender.name, receiver.name)
         await asyncio.sleep(target.rng.choice((0.5, 1.5, 4)))
@@ -90,7 +87,7 @@ async def cut(target: FaultTarget) -> None:
 async def lossy(target: FaultTarget) -> None:
     """Drop a share of the packets between members."""
     share = target.rng.choice((0.05, 0.2, 0.4))
-    async with target.network("lossy", str(share)) as network:
+    async with target.injecting_in_network("lossy", str(share)) as network:
         for member in target.members:
             await asyncio.to_thread(network.lose, member.name, share)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
@@ -100,7 +97,7 @@ async def slow(target: FaultTarget) -> None:
     """Limit a member's outgoing bandwidth."""
     member = await target.pick_member()
     rate = target.rng.choice((64, 256, 1024))
-    async with target.network("slow", f"{member.name} {rate} kbit/s") as network:
+    async with target.injecting_in_network("slow", f"{member.name} {rate} kbit/s") as network:
         await asyncio.to_thread(network.slow, member.name, rate)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
 
@@ -110,17 +107,17 @@ async def full(target: FaultTarget) -> None:
     members = await target.pick_members()
     left_bytes = target.rng.choice((0, 4096, 100_000))
     async with target.injecting("full", f"{_names(members)} {left_bytes} bytes left"):
-        # These are counters because faults can overlap. `keep_alive` restarts a member that exits.
+        # These are counters because faults can overlap.
         for member in members:
             member.expected_exit_faults += 1
             member.disk_full_faults += 1
-            await asyncio.to_thread(member.fill, left_bytes)
+            await asyncio.to_thread(member.fill_disk, left_bytes)
         await asyncio.sleep(target.rng.choice((0.5, 1.5, 3)))
         for member in members:
             member.disk_full_faults -= 1
             if member.disk_full_faults == 0:
-                member.empty()  # frees the space that `fill` took
-        await asyncio.sleep(GIVE_UP_S)
+                member.free_disk()
+        await asyncio.sleep(LATE_EXIT_S)
         for member in members:
             member.expected_exit_faults -= 1
 
@@ -158,11 +155,10 @@ FAULTS: dict[str, Fault] = {
     "replace": replace,
     "move": move,
 }
-# The faults that need a private network, several members, small disks, or fake clocks.
-NETWORK = frozenset(("cut", "lossy", "slow"))
-NEED_OTHERS = NETWORK | {"replace", "move"}
-DISK = frozenset(("full",))
-CLOCK = frozenset(("clock",))
+NETWORK_FAULTS = frozenset(("cut", "lossy", "slow"))
+MULTI_MEMBER_FAULTS = NETWORK_FAULTS | {"replace", "move"}
+DISK_FAULTS = frozenset(("full",))
+CLOCK_FAULTS = frozenset(("clock",))
 
 
 async def inject_faults(target: FaultTarget, until_s: float) -> None:
@@ -171,17 +167,17 @@ async def inject_faults(target: FaultTarget, until_s: float) -> None:
         while time.monotonic() < until_s:
             await asyncio.sleep(target.rng.uniform(0.05, 0.8))
             fault = tasks.create_task(FAULTS[target.rng.choice(target.kinds)](target))
-            if target.rng.random() < ALONE_SHARE:
+            if target.rng.random() < NON_OVERLAPPING_SHARE:
                 await fault
 
 
-async def keep_alive(target: FaultTarget) -> None:
+async def restart_exited_members(target: FaultTarget) -> None:
     """Restart members that exit on their own, until cancelled."""
     while True:
-        await asyncio.sleep(WATCH_S)
+        await asyncio.sleep(EXIT_POLL_S)
         for member in target.members:
             is_expected = member.expected_exit_faults > 0
-            if not member.reap():  # if it has exited, `reap` appends a line to `member.exits`
+            if not member.record_unexpected_exit():
                 continue
             if is_expected:  # it is taken off `exits`, where it would count as a violation
                 target.note(f"{member.exits.pop()}, as it may")
@@ -193,12 +189,12 @@ async def keep_alive(target: FaultTarget) -> None:
 
 async def repair_all(target: FaultTarget) -> None:
     """Undo all faults and start all members."""
-    if target.wires is not None:  # the members' private network
-        await asyncio.to_thread(target.wires.heal)
+    if target.member_network is not None:
+        await asyncio.to_thread(target.member_network.heal)
     for member in target.members:
         member.resume()
         if target.has_disks:
-            member.empty()
+            member.free_disk()
         if target.has_clocks:
             member.set_clock("+0")
         member.start()

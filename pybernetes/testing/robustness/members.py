@@ -63,7 +63,7 @@ class Member:
     """The `host:port` for other members."""
     cluster: dict[str, str]
     """The peer addresses of all members, by name."""
-    inside: tuple[str, ...] = ()
+    netns_prefix: tuple[str, ...] = ()
     """The command prefix that enters the member's network namespace."""
 
     is_small: bool = False
@@ -81,8 +81,7 @@ class Member:
     is_removed: bool = False
     """Whether it has been removed from the cluster and must not run."""
 
-    joins: bool = False
-    """Whether it joins an existing cluster."""
+    joins_existing_cluster: bool = False
 
     disk_full_faults: int = 0
     """The number of active faults that keep its disk full."""
@@ -110,13 +109,13 @@ class Member:
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 # setpriv has the kernel kill the member if its parent dies.
-                (*self.inside, "setpriv", "--pdeathsig", "KILL", *self._command()),
+                (*self.netns_prefix, "setpriv", "--pdeathsig", "KILL", *self._command()),
                 stdout=log,
                 stderr=log,
                 env=self._environment(),
             )
 
-    def signal(self, number: int) -> None:
+    def stop_with_signal(self, number: int) -> None:
         """Send a terminating signal and wait for the process to exit."""
         if self.process is None or self.is_stopping:
             return
@@ -139,7 +138,7 @@ class Member:
         if self.is_stopping and process is not None:
             process.kill()
             process.wait(STOP_S)
-        self.signal(signal.SIGKILL)
+        self.stop_with_signal(signal.SIGKILL)
 
     def pause(self) -> None:
         """Pause the process with SIGSTOP."""
@@ -153,7 +152,7 @@ class Member:
             self.process.send_signal(signal.SIGCONT)
         self.is_paused = False
 
-    def reap(self) -> bool:
+    def record_unexpected_exit(self) -> bool:
         """Record an unexpected exit; return whether there was one."""
         if self.process is None or self.is_stopping or self.process.poll() is None:
             return False
@@ -173,7 +172,7 @@ class Member:
         """Unmount the disk; the process must have exited."""
         subprocess.run(["umount", "--lazy", self.root], check=False, capture_output=True)
 
-    def fill(self, left_bytes: int) -> None:
+    def fill_disk(self, left_bytes: int) -> None:
         """Fill the disk, leaving `left_bytes` free."""
         free = shutil.disk_usage(self.root).free - left_bytes
         if free > 0:
@@ -181,8 +180,8 @@ class Member:
                 # may fail if another write got there first
                 os.posix_fallocate(file.fileno(), 0, free)
 
-    def empty(self) -> None:
-        """Free the space taken by `fill`."""
+    def free_disk(self) -> None:
+        """Free the space taken by `fill_disk`."""
         (self.root / FILLER).unlink(missing_ok=True)
 
     # Clock.
@@ -210,7 +209,7 @@ class Member:
 
     def _command(self) -> tuple[str, ...]:
         data = self.root / "data"
-        state = "existing" if self.joins else "new"
+        state = "existing" if self.joins_existing_cluster else "new"
         if self.kind is Kind.OURS:
             cluster = ",".join(f"{name}={peer}" for name, peer in self.cluster.items())
             return (
@@ -271,7 +270,7 @@ def make_members(
             client=address(name, 2379),
             peer=cluster[name],
             cluster=cluster,
-            inside=network.inside(name) if network else (),
+            netns_prefix=network.netns_prefix(name) if network else (),
             is_small=is_small,
             has_fake_clock=has_fake_clock,
             sabotage=sabotage,

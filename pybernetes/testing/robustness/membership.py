@@ -31,11 +31,7 @@ class NotReplaced(Exception):
 
 
 async def replace(target: FaultTarget) -> None:
-    """Remove a member, and add an empty one with its name and address in its place.
-
-    `target` is the cluster under test. `victim` controls the member's process, whereas `old` and
-    `new` are its entries in etcd's member list.
-    """
+    """Remove a member, and add an empty one with its name and address in its place."""
     if target.replacing.locked():
         return  # one membership change at a time
     async with target.replacing:
@@ -43,23 +39,23 @@ async def replace(target: FaultTarget) -> None:
         others = [endpoint for endpoint in target.endpoints if endpoint.name != victim.name]
         async with target.injecting("replace", victim.name):
             deadline_s = time.monotonic() + REPLACED_S
-            old = await _retry(deadline_s, lambda: _find_member(target, others, victim))
-            assert old is not None
+            old_entry = await _retry(deadline_s, lambda: _find_member(target, others, victim))
+            assert old_entry is not None
             # A member exits once it learns of its removal. That must not count as a crash.
             victim.expected_exit_faults += 1
-            await _retry(deadline_s, lambda: _ensure_removed(target, others, old.ID))
+            await _retry(deadline_s, lambda: _ensure_removed(target, others, old_entry.ID))
             victim.is_removed = True  # it must not run until it has been added again
             victim.kill()
             victim.expected_exit_faults -= 1
             remove_tree(victim.root / "data")
             as_learner = target.rng.random() < 0.5
-            new = await _retry(
+            new_entry = await _retry(
                 deadline_s, lambda: _ensure_added(target, others, victim, as_learner=as_learner)
             )
-            victim.joins = True  # it joins the existing cluster instead of founding one
+            victim.joins_existing_cluster = True
             victim.is_removed = False
             victim.start()
-            await _retry(deadline_s, lambda: _ensure_promoted(target, others, new.ID))
+            await _retry(deadline_s, lambda: _ensure_promoted(target, others, new_entry.ID))
 
 
 async def _retry(deadline_s: float, attempt: Callable[[], Awaitable[Any]]) -> Any:
@@ -97,11 +93,13 @@ async def _find_member(
     return None
 
 
-async def _ensure_removed(target: FaultTarget, others: Sequence[Endpoint], id: int) -> bool | None:
-    if all(id != member.ID for member in await _list_members(target, others)):
+async def _ensure_removed(
+    target: FaultTarget, others: Sequence[Endpoint], member_id: int
+) -> bool | None:
+    if all(member_id != member.ID for member in await _list_members(target, others)):
         return True
     stub = pb_grpc.ClusterStub(target.rng.choice(others).channel)
-    await stub.MemberRemove(pb.MemberRemoveRequest(ID=id), timeout=CALL_S)
+    await stub.MemberRemove(pb.MemberRemoveRequest(ID=member_id), timeout=CALL_S)
     return True
 
 
@@ -117,12 +115,14 @@ async def _ensure_added(
     return response.member
 
 
-async def _ensure_promoted(target: FaultTarget, others: Sequence[Endpoint], id: int) -> bool | None:
+async def _ensure_promoted(
+    target: FaultTarget, others: Sequence[Endpoint], member_id: int
+) -> bool | None:
     for member in await _list_members(target, others):
-        if id == member.ID and not member.isLearner:
+        if member_id == member.ID and not member.isLearner:
             return True
     stub = pb_grpc.ClusterStub(target.rng.choice(others).channel)
-    await stub.MemberPromote(pb.MemberPromoteRequest(ID=id), timeout=CALL_S)
+    await stub.MemberPromote(pb.MemberPromoteRequest(ID=member_id), timeout=CALL_S)
     return True
 
 

@@ -75,7 +75,7 @@ class MemberNetwork:
         """Return a member's address."""
         return f"{self._subnet}.{self._names.index(name) + 1}"
 
-    def inside(self, name: str) -> tuple[str, ...]:
+    def netns_prefix(self, name: str) -> tuple[str, ...]:
         """Return the command prefix that enters a member's network namespace."""
         return ("ip", "netns", "exec", self._namespace(name))
 
@@ -94,16 +94,18 @@ class MemberNetwork:
     def slow(self, name: str, kilobits_per_s: int) -> None:
         """Limit a member's outgoing bandwidth."""
         limit = ("tbf", "rate", f"{kilobits_per_s}kbit", "burst", "4k", "latency", "400ms")
-        _run_checked(*self.inside(name), "tc", "qdisc", "replace", "dev", "eth0", "root", *limit)
+        _run_checked(
+            *self.netns_prefix(name), "tc", "qdisc", "replace", "dev", "eth0", "root", *limit
+        )
 
     def heal(self) -> None:
         """Remove all partitions, packet loss and bandwidth limits."""
         for name in self._names:
             self._run_iptables(name, "-F", "INPUT")
-            _run(*self.inside(name), "tc", "qdisc", "del", "dev", "eth0", "root")
+            _run(*self.netns_prefix(name), "tc", "qdisc", "del", "dev", "eth0", "root")
 
     def _run_iptables(self, name: str, *arguments: str) -> None:
-        _run_checked(*self.inside(name), "iptables", "-w", "5", *arguments)
+        _run_checked(*self.netns_prefix(name), "iptables", "-w", "5", *arguments)
 
     def close(self) -> None:
         """Remove the network; the processes in it must have exited."""

@@ -17,7 +17,7 @@ correct response, and collects in `events` the events that the request would cau
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
@@ -25,12 +25,21 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from ..etcd_model import Evaluation, Event, World, without_headers, writes
 from .history import Call, Outcome
 
-KV = (pb.RangeRequest, pb.PutRequest, pb.DeleteRangeRequest, pb.TxnRequest)
+KV_REQUEST_TYPES = (pb.RangeRequest, pb.PutRequest, pb.DeleteRangeRequest, pb.TxnRequest)
 """The types of key-value requests. Calls of other types are not checked here."""
 EVENTS_SHOWN = 3
 _WRITE = 0
 _READ = 1
 """The order within one revision: the write that made it comes before the reads that saw it."""
+
+
+class _Position(NamedTuple):
+    """The place of a call in the order of all calls."""
+
+    revision: int
+    phase: int
+    """_WRITE or _READ."""
+    invoked_s: float = 0.0
 
 
 @dataclass(slots=True)
@@ -56,7 +65,7 @@ class Ordered:
 def order(calls: Iterable[Call], world: World) -> Ordered:
     """Order the calls by revision and check each response."""
     ordered = Ordered(world)
-    calls = [call for call in calls if isinstance(call.request, KV)]
+    calls = [call for call in calls if isinstance(call.request, KV_REQUEST_TYPES)]
     for call in calls:
         if call.outcome is Outcome.OK:
             _check_response(ordered, call)
@@ -66,7 +75,7 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
         for event in events
         if event.type == Event.PUT
     }
-    _check_values(ordered)
+    _check_unique_values(ordered)
     unattributed = []
     for call in calls:
         if call.outcome is Outcome.FAILED:
@@ -139,17 +148,17 @@ def _attribute_revision(
         ordered.writers[revision] = call
 
 
-def _check_values(ordered: Ordered) -> None:
+def _check_unique_values(ordered: Ordered) -> None:
     """Check that no value is written twice; each request has unique values."""
-    seen: dict[bytes, int] = {}
+    revision_by_value: dict[bytes, int] = {}
     for revision, events in ordered.world.events.items():
         for event in events:
             if event.type != Event.PUT:
                 continue
-            before = seen.setdefault(event.kv.value, revision)
-            if before != revision:
+            first_revision = revision_by_value.setdefault(event.kv.value, revision)
+            if first_revision != revision:
                 ordered.add_violation(
-                    f"{event.kv.value!r} was written twice, at {before} and at {revision}"
+                    f"{event.kv.value!r} was written twice, at {first_revision} and at {revision}"
                 )
 
 
@@ -221,13 +230,12 @@ def _expired_leases(world: World, revision: int, events: tuple[Event, ...]) -> t
 
 def _check_real_time(ordered: Ordered) -> None:
     """Check that no call is ordered before one that returned before it was invoked."""
-    # A position is (revision, write or read, invocation time). A serializable read may be stale, so
-    # it has no position: it only must not see the future.
-    positions = [((revision, _WRITE, 0.0), call) for revision, call in ordered.writers.items()]
+    # A serializable read may be stale, so it has no position: it only must not see the future.
+    positions = [(_Position(revision, _WRITE), call) for revision, call in ordered.writers.items()]
     for call in ordered.reads:
         revision = call.answer.header.revision
         if not getattr(call.request, "serializable", False):
-            positions.append(((revision, _READ, call.invoked_s), call))
+            positions.append((_Position(revision, _READ, call.invoked_s), call))
         elif revision in ordered.writers and call.returned_s < ordered.writers[revision].invoked_s:
             ordered.add_violation(f"read what was not written yet: {call}")
     positions.sort(key=lambda place: place[0])

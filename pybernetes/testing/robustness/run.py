@@ -19,13 +19,13 @@ from pybernetes.tasks import TaskGroup
 
 from . import faults
 from .check import CheckResult, Guarantees, check_history
-from .faults import CLOCK, DISK, NEED_OTHERS, NETWORK
+from .faults import CLOCK_FAULTS, DISK_FAULTS, MULTI_MEMBER_FAULTS, NETWORK_FAULTS
 from .history import History, Outcome
 from .members import FAKETIME, Kind, Member, make_members
 from .membership import NotReplaced
 from .network import MemberNetwork
 from .target import FaultTarget
-from .traffic import Client, Endpoint, Load, compact, lease, run_kv_load
+from .traffic import Client, Endpoint, Load, run_compactions, run_kv_load, run_lease_load
 from .watchers import EVERYTHING, Watcher, run_short_watches
 from .watches import Record
 
@@ -46,9 +46,9 @@ LEADER_S = 0.5
 """The timeout for asking one member whether it leads."""
 FINAL_CALL_S = 6
 """The timeout of each read and write after the last fault."""
-LINGER_SHARE = 0.15
+LEASE_WAIT_SHARE = 0.15
 """The share of runs that wait at their end for all leases to expire."""
-LINGER_S = 11.0
+LEASE_WAIT_S = 11.0
 """How long they wait: the longest TTL, twice in case the leader changes."""
 
 BUG_MARKERS = ("AssertionError", "KeyError", "TypeError", "AttributeError", "IndexError")
@@ -129,12 +129,11 @@ async def _set_up(
 ) -> tuple[FaultTarget, list[Endpoint]]:
     """Create the network, the disks and the members, without starting them."""
     kinds = pick_fault_kinds(plan, rng)
-    # DISK, CLOCK and NETWORK are the sets of fault kinds that need such a simulated part.
-    has_disks = bool(DISK & set(kinds))
-    has_clocks = bool(CLOCK & set(kinds))
+    has_disks = bool(DISK_FAULTS & set(kinds))
+    has_clocks = bool(CLOCK_FAULTS & set(kinds))
     names = [f"s{number}" for number in range(1, plan.members + 1)]
     network = None
-    if NETWORK & set(kinds):
+    if NETWORK_FAULTS & set(kinds):
         network = MemberNetwork(names, rng)
         resources.callback(network.close)
     members = make_members(
@@ -164,7 +163,7 @@ async def _set_up(
 
     target = FaultTarget(
         members=members,
-        wires=network,
+        member_network=network,
         leader=leader,
         endpoints=endpoints,
         history=history,
@@ -178,9 +177,9 @@ async def _set_up(
 
 
 def pick_fault_kinds(plan: Plan, rng: random.Random) -> list[str]:
-    """Pick up to four of the plan's fault kinds. Those in NEED_OTHERS need several members."""
-    kinds = [kind for kind in plan.faults if plan.members > 1 or kind not in NEED_OTHERS]
-    kinds = [kind for kind in kinds if kind not in CLOCK or _can_fake_clock(plan)]
+    """Pick up to four of the plan's fault kinds."""
+    kinds = [kind for kind in plan.faults if plan.members > 1 or kind not in MULTI_MEMBER_FAULTS]
+    kinds = [kind for kind in kinds if kind not in CLOCK_FAULTS or _can_fake_clock(plan)]
     if len(kinds) > 2:
         kinds = rng.sample(kinds, rng.randint(2, min(4, len(kinds))))
     return kinds
@@ -199,7 +198,7 @@ async def _stress(
     history = target.history
     bookmarks = plan.promises.bookmarks
 
-    def client(name: str) -> Client:
+    def new_client(name: str) -> Client:
         return Client(name, endpoints, history, random.Random(rng.getrandbits(64)))
 
     def complete_to() -> int:
@@ -207,18 +206,19 @@ async def _stress(
         return recorded.complete_to
 
     load = Load(value_bytes=rng.choice((0, 0, 500, 4000)))
-    waits_for_leases = rng.random() < LINGER_SHARE
+    waits_for_leases = rng.random() < LEASE_WAIT_SHARE
     # The recorders watch all keys. Their events are the reference for all checks.
     recorders = [
-        Watcher(client(f"recorder{index}"), history, recorded) for index in range(len(endpoints))
+        Watcher(new_client(f"recorder{index}"), history, recorded)
+        for index in range(len(endpoints))
     ]
     watch_tasks = [recorder.follow(EVERYTHING, bookmarks=bookmarks) for recorder in recorders]
     load_tasks = [
-        faults.keep_alive(target),  # restarts members that exit on their own
-        *(run_kv_load(client(f"c{index}"), load) for index in range(load.clients)),
-        *(lease(client(f"l{index}")) for index in range(2)),
-        *(run_short_watches(client(f"g{index}"), history, complete_to) for index in range(2)),
-        compact(client("compactor"), complete_to),
+        faults.restart_exited_members(target),
+        *(run_kv_load(new_client(f"c{index}"), load) for index in range(load.clients)),
+        *(run_lease_load(new_client(f"l{index}")) for index in range(2)),
+        *(run_short_watches(new_client(f"g{index}"), history, complete_to) for index in range(2)),
+        run_compactions(new_client("compactor"), complete_to),
     ]
     async with _in_background(watch_tasks):
         async with _in_background(load_tasks):
@@ -233,12 +233,12 @@ async def _stress(
         await _wait_until_serving(target.members, endpoints, RECOVER_S)
         if waits_for_leases:
             target.note("all leases must end")
-            await asyncio.sleep(LINGER_S)
-        revision = await _last_write(client("last"))
+            await asyncio.sleep(LEASE_WAIT_S)
+        revision = await _make_last_write(new_client("last"))
         await _wait_until_seen(recorders, revision)
         if waits_for_leases:
             _expect_no_leases(recorded)
-        await _compare_members(client("judge"), endpoints, revision)
+        await _compare_members(new_client("judge"), endpoints, revision)
 
 
 @asynccontextmanager
@@ -282,7 +282,7 @@ async def _wait_until_serving(
                 await asyncio.sleep(POLL_S)
 
 
-async def _last_write(client: Client) -> int:
+async def _make_last_write(client: Client) -> int:
     """Make a final write and return its revision."""
     for _ in range(20):
         request = pb.PutRequest(key=b"last", value=client.next_value())
@@ -327,9 +327,9 @@ async def _compare_members(client: Client, endpoints: Sequence[Endpoint], revisi
                 ),
                 FINAL_CALL_S,
             )
-        client.move()  # to another member
+        client.switch_member()
     while True:
-        hashes = {endpoint.name: await _hash(endpoint, revision) for endpoint in endpoints}
+        hashes = {endpoint.name: await _read_hash(endpoint, revision) for endpoint in endpoints}
         if None not in hashes.values() and len(set(hashes.values())) == 1:
             return
         if time.monotonic() > deadline_s:
@@ -337,7 +337,7 @@ async def _compare_members(client: Client, endpoints: Sequence[Endpoint], revisi
         await asyncio.sleep(POLL_S)
 
 
-async def _hash(endpoint: Endpoint, revision: int) -> tuple[int, int] | None:
+async def _read_hash(endpoint: Endpoint, revision: int) -> tuple[int, int] | None:
     """Return a member's hash of its keys and its compacted revision; None if the call fails."""
     try:
         response = await endpoint.maintenance.HashKV(pb.HashKVRequest(revision=revision), timeout=5)

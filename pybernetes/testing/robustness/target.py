@@ -21,7 +21,7 @@ class FaultTarget:
     """The cluster under test, and the record of the injected faults."""
 
     members: Sequence[Member]
-    wires: MemberNetwork | None
+    member_network: MemberNetwork | None
     """The members' private network; None if no network fault is enabled."""
     leader: Callable[[], Awaitable[str | None]]
     """Returns the name of the current leader."""
@@ -75,14 +75,14 @@ class FaultTarget:
             self.note(f"mend: {kind} {details}")
 
     @asynccontextmanager
-    async def network(self, kind: str, details: str) -> AsyncIterator[MemberNetwork]:
+    async def injecting_in_network(self, kind: str, details: str) -> AsyncIterator[MemberNetwork]:
         """Wrap a network fault; the network is repaired when the last such fault ends."""
-        assert self.wires is not None
+        assert self.member_network is not None
         async with self.injecting(kind, details):
             self._active_network_faults += 1
             try:
-                yield self.wires
+                yield self.member_network
             finally:
                 self._active_network_faults -= 1
                 if not self._active_network_faults:
-                    await asyncio.to_thread(self.wires.heal)
+                    await asyncio.to_thread(self.member_network.heal)

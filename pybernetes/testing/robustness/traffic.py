@@ -25,9 +25,9 @@ from .history import Call, History, Outcome
 
 KEYS = tuple(b"key/%d" % number for number in range(8))
 REGISTER_KEYS = tuple(REGISTERS + b"%d" % number for number in range(3))
-LEASED = b"leased/"
+LEASED_PREFIX = b"leased/"
 
-UNKNOWN = (
+UNKNOWN_OUTCOME_CODES = (
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,
     grpc.StatusCode.CANCELLED,
@@ -99,7 +99,7 @@ class Client:
         """The member currently in use."""
         return self._endpoints[self._endpoint_index]
 
-    def move(self) -> None:
+    def switch_member(self) -> None:
         """Switch to the next member."""
         self._endpoint_index = (self._endpoint_index + 1) % len(self._endpoints)
 
@@ -109,9 +109,9 @@ class Client:
         return b"%s.%d " % (self.name.encode(), self._value_count) + b"x" * padding
 
     async def call(
-        self, pick: Callable[[Endpoint], Any], request: Any, deadline_s: float | None = None
+        self, pick_method: Callable[[Endpoint], Any], request: Any, deadline_s: float | None = None
     ) -> Call:
-        """Call the method that `pick` selects, and record the request and its outcome."""
+        """Call the method that `pick_method` selects, and record the request and its outcome."""
         endpoint = self.endpoint
         timeout_s = deadline_s or self.rng.choice(DEADLINES_S)
         # The outcome of a new Call is UNKNOWN, until a response or a definite error settles it.
@@ -120,10 +120,10 @@ class Client:
         )
         self._history.calls.append(call)
         try:
-            call.answer = await pick(endpoint)(request, timeout=timeout_s)
+            call.answer = await pick_method(endpoint)(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             call.error = f"{error.code().name}: {error.details()}"
-            if error.code() not in UNKNOWN:
+            if error.code() not in UNKNOWN_OUTCOME_CODES:
                 call.outcome = Outcome.FAILED
         except ConnectionError as error:
             call.error = str(error)
@@ -133,15 +133,15 @@ class Client:
         if call.outcome is Outcome.UNKNOWN:
             await asyncio.sleep(AFTER_ERROR_S)
             if self.rng.random() < 0.5:
-                self.move()
+                self.switch_member()
         return call
 
 
 async def run_kv_load(client: Client, load: Load) -> None:
     """Send random key-value requests until cancelled."""
     rng = client.rng
-    kinds: list[Callable[[Client, Load], _PlannedCall]] = []
-    for kind, weight in (
+    planners: list[Callable[[Client, Load], _PlannedCall]] = []
+    for planner, weight in (
         (_put, 5),
         (_delete, 2),
         (_compare_and_put, 4),
@@ -153,10 +153,10 @@ async def run_kv_load(client: Client, load: Load) -> None:
         (_register_write, 2),
         (_register_swap, 4),
     ):
-        kinds += [kind] * weight
+        planners += [planner] * weight
     while True:
-        pick, request = rng.choice(kinds)(client, load)
-        call = await client.call(pick, request)
+        pick_method, request = rng.choice(planners)(client, load)
+        call = await client.call(pick_method, request)
         _remember_reads(client, call)
         await asyncio.sleep(rng.uniform(0, load.pause_max_s))
 
@@ -282,9 +282,7 @@ def _register_write(client: Client, load: Load) -> _PlannedCall:
 
 
 def _register_swap(client: Client, load: Load) -> _PlannedCall:
-    """Write a key if it still has the value last read, or, without such a value, if it is
-    missing.
-    """
+    """Write a key if it still has the value last read, or is still missing."""
     key = client.rng.choice(REGISTER_KEYS)
     expected = client.values.get(key)
     compare = pb.Compare(target=pb.Compare.VERSION, key=key, version=0)
@@ -295,10 +293,10 @@ def _register_swap(client: Client, load: Load) -> _PlannedCall:
     return attrgetter("kv.Txn"), request
 
 
-async def lease(client: Client) -> None:
+async def run_lease_load(client: Client) -> None:
     """Until cancelled, attach keys to leases, renew them a while, and revoke or abandon them."""
     rng = client.rng
-    number = 0
+    key_number = 0
     while True:
         await asyncio.sleep(rng.uniform(0, 0.5))
         ttl_s = rng.choice((2, 3, 4))
@@ -307,20 +305,22 @@ async def lease(client: Client) -> None:
         )
         if granted.outcome is not Outcome.OK:
             continue
-        id = granted.answer.ID
+        lease_id = granted.answer.ID
         for _ in range(rng.randrange(3)):
-            number += 1
-            key = LEASED + b"%s/%d" % (client.name.encode(), number)
-            put = pb.PutRequest(key=key, value=client.next_value(), lease=id)
+            key_number += 1
+            key = LEASED_PREFIX + b"%s/%d" % (client.name.encode(), key_number)
+            put = pb.PutRequest(key=key, value=client.next_value(), lease=lease_id)
             await client.call(lambda member: member.kv.Put, put)
         for _ in range(rng.randrange(6)):
             await asyncio.sleep(ttl_s / 3)
-            renewal = pb.LeaseKeepAliveRequest(ID=id)
+            renewal = pb.LeaseKeepAliveRequest(ID=lease_id)
             renewed = await client.call(_keep_alive, renewal, deadline_s=1.5)
             if renewed.outcome is Outcome.OK and renewed.answer.TTL <= 0:
                 break
         if rng.random() < 0.4:
-            await client.call(lambda member: member.lease.LeaseRevoke, pb.LeaseRevokeRequest(ID=id))
+            await client.call(
+                lambda member: member.lease.LeaseRevoke, pb.LeaseRevokeRequest(ID=lease_id)
+            )
 
 
 def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
@@ -337,7 +337,7 @@ def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
     return once
 
 
-async def compact(client: Client, complete_to: Callable[[], int]) -> None:
+async def run_compactions(client: Client, complete_to: Callable[[], int]) -> None:
     """Compact periodically until cancelled.
 
     `complete_to` returns the revision up to which the watches have recorded every event. Compaction

@@ -13,7 +13,7 @@ import grpc
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
 from .history import History, WatchLog
-from .traffic import KEYS, LEASED, REGISTER_KEYS, Client
+from .traffic import KEYS, LEASED_PREFIX, REGISTER_KEYS, Client
 from .watches import Record
 
 IDLE_S = 2.5
@@ -68,17 +68,17 @@ class Watcher:
             except (TimeoutError, asyncio.InvalidStateError) as error:
                 log.error = repr(error)
             await asyncio.sleep(AFTER_ERROR_S)
-            self._client.move()  # to another member
+            self._client.switch_member()
 
     async def _stream(self, log: WatchLog, *, bookmarks: bool) -> None:
         """Record the responses of one watch stream until it ends."""
-        call = self._client.endpoint.watch.Watch()
+        stream = self._client.endpoint.watch.Watch()
         try:
             async with asyncio.timeout(IDLE_S):
-                await call.write(pb.WatchRequest(create_request=log.request))
+                await stream.write(pb.WatchRequest(create_request=log.request))
             while True:
                 async with asyncio.timeout(IDLE_S):
-                    response = await call.read()
+                    response = await stream.read()
                 if not isinstance(response, pb.WatchResponse):
                     log.error = "the stream ended"
                     return
@@ -92,9 +92,9 @@ class Watcher:
                 self._advance(response, bookmarks=bookmarks)
                 if self._client.rng.random() < PROGRESS_SHARE:
                     progress = pb.WatchProgressRequest()
-                    await call.write(pb.WatchRequest(progress_request=progress))
+                    await stream.write(pb.WatchRequest(progress_request=progress))
         finally:
-            call.cancel()
+            stream.cancel()
 
     def _advance(self, response: pb.WatchResponse, *, bookmarks: bool) -> None:
         if response.events:
@@ -122,7 +122,7 @@ async def run_short_watches(
                 await _watch_together(client, history, requests)
         except (TimeoutError, grpc.aio.AioRpcError, asyncio.InvalidStateError):
             await asyncio.sleep(AFTER_ERROR_S)
-            client.move()
+            client.switch_member()
 
 
 def _random_watch(client: Client, complete_to: int) -> pb.WatchCreateRequest:
@@ -137,8 +137,8 @@ def _random_watch(client: Client, complete_to: int) -> pb.WatchCreateRequest:
         request.key = b"key/"
         request.range_end = b"key0"
     else:
-        request.key = LEASED
-        request.range_end = LEASED[:-1] + b"0"  # "0" follows "/", so this ends the prefix
+        request.key = LEASED_PREFIX
+        request.range_end = LEASED_PREFIX[:-1] + b"0"  # "0" follows "/", so this ends the prefix
     if rng.random() < 0.3:
         request.filters.append(rng.choice((Filter.NOPUT, Filter.NODELETE)))
     if rng.random() < 0.7:
@@ -153,36 +153,36 @@ async def _watch_together(
     rng = client.rng
     endpoint = client.endpoint
     watches: dict[int, WatchLog] = {}
-    call = endpoint.watch.Watch()
+    stream = endpoint.watch.Watch()
     try:
-        for id, request in enumerate(requests, 1):
-            request.watch_id = id
-            watches[id] = WatchLog(
+        for watch_id, request in enumerate(requests, 1):
+            request.watch_id = watch_id
+            watches[watch_id] = WatchLog(
                 client=client.name, member=endpoint.name, request=request, opened_s=time.monotonic()
             )
-            history.watches.append(watches[id])
-            await call.write(pb.WatchRequest(create_request=request))
+            history.watches.append(watches[watch_id])
+            await stream.write(pb.WatchRequest(create_request=request))
         while watches:
-            response = await call.read()
+            response = await stream.read()
             if not isinstance(response, pb.WatchResponse):
                 return
             at_s = time.monotonic()
-            for id, log in watches.items():
+            for watch_id, log in watches.items():
                 # A watch without any response has not been confirmed by the server yet.
                 is_for_all = response.watch_id == ALL_WATCHES and log.responses
-                if response.watch_id == id or is_for_all:
+                if response.watch_id == watch_id or is_for_all:
                     log.responses.append((at_s, response))
             if response.canceled:
                 watches.pop(response.watch_id, None)
             elif rng.random() < PROGRESS_SHARE:
                 progress = pb.WatchProgressRequest()
-                await call.write(pb.WatchRequest(progress_request=progress))
+                await stream.write(pb.WatchRequest(progress_request=progress))
             elif watches and rng.random() < CANCEL_SHARE:
-                id = rng.choice(list(watches))
+                watch_id = rng.choice(list(watches))
                 # This marks the end of the watch for the check, which ignores what follows.
-                watches[id].responses.append((at_s, pb.WatchResponse(canceled=True)))
-                del watches[id]
-                cancel = pb.WatchCancelRequest(watch_id=id)
-                await call.write(pb.WatchRequest(cancel_request=cancel))
+                watches[watch_id].responses.append((at_s, pb.WatchResponse(canceled=True)))
+                del watches[watch_id]
+                cancel = pb.WatchCancelRequest(watch_id=watch_id)
+                await stream.write(pb.WatchRequest(cancel_request=cancel))
     finally:
-        call.cancel()
+        stream.cancel()
