@@ -87,9 +87,9 @@ class _View:
 class ActiveFault(_View):
     """A fault that has been set. As a context manager, it is removed on exit."""
 
-    def __init__(self, namespace: _Namespace, injection: Injection) -> None:
+    def __init__(self, namespace: _Namespace, state: Injection) -> None:
         super().__init__(namespace)
-        self._injection = injection
+        self._injection = state
 
     @property
     def hits(self) -> int:

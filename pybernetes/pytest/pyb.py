@@ -280,8 +280,8 @@ def _async_method(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], 
 class _Common:
     """The properties shared by `Pyb` and `AsyncPyb`."""
 
-    def __init__(self, operations: Namespace[Cluster]) -> None:
-        self._operations = operations
+    def __init__(self, of: Namespace[Cluster]) -> None:
+        self._operations = of
 
     @property
     def cluster(self) -> Cluster:
