@@ -173,7 +173,7 @@ class Cluster:
                 self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
-        if cached is not None and old_node_name == node_name and cached.has_same_effect_as(info):
+        if cached is not None and old_node_name == node_name and cached.weighs_like(info):
             # The node's totals stay the same. Typically, the watch has confirmed an assumed pod.
             self._nodes[node_name].pods[uid] = info
         else:

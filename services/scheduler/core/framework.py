@@ -121,7 +121,7 @@ class PodInfo:
         """The pod's priority and requests, as a hashable value."""
         return Size(self.priority, frozenset(self.requests.items()))
 
-    def has_same_effect_as(self, other: "PodInfo") -> bool:
+    def weighs_like(self, other: "PodInfo") -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
         own_traits = self.priority, self.alike, self.requests, self.counted, self.host_ports
         other_traits = other.priority, other.alike, other.requests, other.counted, other.host_ports
