@@ -62,8 +62,9 @@ def _listen(ports: tuple[int, ...]) -> socket.socket:
     try:
         return socket.create_server((ADDRESS, ports[0]))
     except OSError as error:
-        if error.errno == errno.EADDRINUSE and ports[1:]:
-            return _listen(ports[1:])
+        other_ports = ports[1:]
+        if error.errno == errno.EADDRINUSE and other_ports:
+            return _listen(other_ports)
         reason = os.strerror(error.errno or 0)
         raise ConsoleError(
             f"cannot listen on {ADDRESS}:{ports[0]}: {reason}; choose another --port"
@@ -72,11 +73,11 @@ def _listen(ports: tuple[int, ...]) -> socket.socket:
 
 async def _serve(listener: socket.socket, options: Options, echo: Callable[[str], None]) -> None:
     loop = asyncio.get_running_loop()
-    main = asyncio.current_task()
-    assert main is not None
+    main_task = asyncio.current_task()
+    assert main_task is not None
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # nohup, for one, ignores SIGHUP
-            loop.add_signal_handler(number, main.cancel)
+            loop.add_signal_handler(number, main_task.cancel)
     _, port = listener.getsockname()
     origin = f"http://{ADDRESS}:{port}"
     sessions = Sessions(lambda: secrets.token_urlsafe(TOKEN_BYTES))

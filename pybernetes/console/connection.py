@@ -50,10 +50,10 @@ class ConnectionState:
         self._rest = rest
         self._hint = hint
         self._changes = Changes()
-        self._pages = 0
+        self._page_count = 0
         """The number of running `states` iterators, each of which counts as an open page."""
         self._has_pages = asyncio.Event()
-        self._guarded: set[asyncio.Timeout] = set()
+        self._guard_timeouts: set[asyncio.Timeout] = set()
         """A timeout without a deadline for each running `guard`; expiring it aborts that block."""
 
     async def run(self) -> None:
@@ -65,14 +65,14 @@ class ConnectionState:
 
     async def states(self) -> AsyncGenerator[tuple[bool, str], None]:
         """Yield `connected` and `message`, now and after every change."""
-        self._pages += 1
+        self._page_count += 1
         self._has_pages.set()
         try:
             async for _ in self._changes:
                 yield self.connected, self.message
         finally:
-            self._pages -= 1
-            if not self._pages:
+            self._page_count -= 1
+            if not self._page_count:
                 self._has_pages.clear()
 
     async def _probe(self) -> None:
@@ -80,8 +80,8 @@ class ConnectionState:
         if problem == self.message:
             return
         if problem and self.connected:
-            while self._guarded:  # an outage begins: abort the running reads
-                self._guarded.pop().reschedule(0)  # a deadline in the past expires at once
+            while self._guard_timeouts:  # an outage begins: abort the running reads
+                self._guard_timeouts.pop().reschedule(0)  # a deadline in the past expires at once
         self.connected = not problem
         self.message = problem
         self._changes.notify()
@@ -109,11 +109,11 @@ class ConnectionState:
         """Abort a block with Unavailable if an outage begins while it runs."""
         try:
             async with asyncio.timeout(None) as timeout:
-                self._guarded.add(timeout)
+                self._guard_timeouts.add(timeout)
                 try:
                     yield
                 finally:
-                    self._guarded.discard(timeout)
+                    self._guard_timeouts.discard(timeout)
         except TimeoutError:
             raise Unavailable("the connection to the API server was lost") from None
 

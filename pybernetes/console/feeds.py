@@ -23,9 +23,11 @@ from .core.model import Model
 APPLY_BATCH_SIZE: Final = 500
 """Applying a list yields to other tasks after this many objects."""
 
-_NUMEROUS: Final = (Pod, ReplicaSet, Event, Node)
+_CLUSTER_WIDE: Final = ""
+"""The namespace of the reader that reads all namespaces."""
+_NUMEROUS_KINDS: Final = (Pod, ReplicaSet, Event, Node)
 """The kinds with so many objects that their managedFields are not read."""
-_TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
+_TRANSIENT_ERRORS: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
 
 
 class Reader(Informer[Any]):
@@ -41,30 +43,31 @@ class Reader(Informer[Any]):
         client: ObjectsClient,
         kind: type[Any],
         namespace: str,
-        on_access: Callable[[], None],
+        on_access_change: Callable[[], None],
     ) -> None:
-        """Create a reader. `on_access` is called when `is_readable` or `is_refused` changes."""
+        """`on_access_change` is called when `is_readable` or `is_refused` changes."""
         super().__init__(
             client,
             kind,
             namespace=namespace,
             field_selector=FIELD_SELECTORS.get(kind, ""),
-            managed_fields=kind not in _NUMEROUS,  # they tell which controller manages an object
+            # managedFields tell which controller manages an object.
+            managed_fields=kind not in _NUMEROUS_KINDS,
             rng=random.Random(),
         )
         self.is_readable = False
         """Whether a whole list has been applied."""
         self.is_refused = False
         """Whether the last list failed with an error that a retry would not fix."""
-        self._on_access = on_access
+        self._on_access_change = on_access_change
         self._is_watch_refused = False
-        self._wait: asyncio.Timeout | None = None
+        self._recheck_interrupt: asyncio.Timeout | None = None
         """A timeout without a deadline around the current wait; `recheck` expires it."""
 
     def recheck(self) -> None:
         """Repeat the last request. The server authorizes a watch only when it starts."""
-        if self._wait is not None and not self._wait.expired():
-            self._wait.reschedule(0)
+        if self._recheck_interrupt is not None and not self._recheck_interrupt.expired():
+            self._recheck_interrupt.reschedule(0)
 
     def applied(self) -> list[Any]:
         """Return the objects already delivered to the handlers, even in the middle of a list."""
@@ -81,8 +84,10 @@ class Reader(Informer[Any]):
                 return await super()._list_or_watch()
             return await self._until_recheck(super()._list_or_watch())
         except errors.ApiError as error:
+            if isinstance(error, _TRANSIENT_ERRORS):
+                raise
             is_refusal = is_list or isinstance(error, errors.Forbidden)
-            if isinstance(error, _TRANSIENT) or not is_refusal:
+            if not is_refusal:
                 raise
             self._reflector.failed(error)
         if is_list:
@@ -98,7 +103,7 @@ class Reader(Informer[Any]):
         self._set_access(is_readable=False, is_refused=self.is_refused)
         await self._apply_in_steps(Listed([], ""))  # an empty list deletes every object
         self._set_access(is_readable=False, is_refused=True)
-        await self._until_recheck(asyncio.Event().wait())  # nothing sets this event
+        await self._wait_for_recheck()
         self._is_watch_refused = False
 
     async def _handle_refused_watch(self) -> None:
@@ -107,18 +112,22 @@ class Reader(Informer[Any]):
         So a user who may list but not watch gets a new list at each recheck.
         """
         if self._is_watch_refused:
-            await self._until_recheck(asyncio.Event().wait())
+            await self._wait_for_recheck()
         self._is_watch_refused = True
+
+    async def _wait_for_recheck(self) -> None:
+        never_set = asyncio.Event()
+        await self._until_recheck(never_set.wait())
 
     async def _until_recheck(self, work: Awaitable[bool]) -> bool:
         """Return the result of `work`, or abandon it and return True when `recheck` is called."""
         try:
-            async with asyncio.timeout(None) as self._wait:
+            async with asyncio.timeout(None) as self._recheck_interrupt:
                 return await work
         except TimeoutError:
             return True
         finally:
-            self._wait = None
+            self._recheck_interrupt = None
 
     async def _listed(self, response: Listed[Any]) -> None:
         """Apply the response to a successful list request."""
@@ -136,7 +145,7 @@ class Reader(Informer[Any]):
         if (is_readable, is_refused) != (self.is_readable, self.is_refused):
             self.is_readable = is_readable
             self.is_refused = is_refused
-            self._on_access()
+            self._on_access_change()
 
     def _report(self, error: errors.ApiError) -> None:
         """Log nothing: the page shows the state of the connection."""
@@ -158,10 +167,10 @@ class Feed:
         self._model = model
         self._tasks = tasks
         self._on_change = changed
-        self._wanted: Collection[str] = ()
+        self._wanted_namespaces: Collection[str] = ()
         self._readers: dict[str, tuple[Reader, asyncio.Task[None]]] = {}
-        """The readers with their tasks, by namespace; "" is the cluster-wide one."""
-        self._start("")
+        """The readers with their tasks, by namespace."""
+        self._start(_CLUSTER_WIDE)
 
     @property
     def is_settled(self) -> bool:
@@ -170,10 +179,10 @@ class Feed:
 
     def want(self, namespaces: Collection[str]) -> None:
         """Set the namespaces to read if the kind is not readable cluster-wide."""
-        self._wanted = namespaces
-        cluster_wide, _ = self._readers[""]
+        self._wanted_namespaces = namespaces
+        cluster_wide, _ = self._readers[_CLUSTER_WIDE]
         is_limited = cluster_wide.is_refused and self._kind.resource.namespaced
-        scopes = {"", *namespaces} if is_limited else {""}
+        scopes = {_CLUSTER_WIDE, *namespaces} if is_limited else {_CLUSTER_WIDE}
         for namespace in self._readers.keys() - scopes:
             self._stop(namespace)
         for namespace in scopes - self._readers.keys():
@@ -195,20 +204,20 @@ class Feed:
 
     def _start(self, namespace: str) -> None:
         reader = Reader(self._client, self._kind, namespace, self._on_access_change)
-        reader.add_handler(self._apply)
+        reader.add_handler(self._apply_to_model)
         self._readers[namespace] = reader, self._tasks.create_task(reader.run())
 
     def _stop(self, namespace: str) -> None:
         reader, task = self._readers.pop(namespace)
         task.cancel()
         for obj in reader.applied():
-            self._apply(obj, None)
+            self._apply_to_model(obj, None)
 
-    def _apply(self, old: Any, new: Any) -> None:
-        """Apply a change to the model. `old` is None for a new object, `new` for a deleted one."""
+    def _apply_to_model(self, old: Any, new: Any) -> None:
+        """`old` is None for a new object, `new` for a deleted one."""
         if self._model.apply(old, new):
             self._on_change()
 
     def _on_access_change(self) -> None:
-        self.want(self._wanted)
+        self.want(self._wanted_namespaces)
         self._on_change()

@@ -73,7 +73,7 @@ class Watcher:
         self._sources = sources
         self._diagnoses = Diagnoses(self.model.snapshot, self.changes, sources.clock)
         self._feeds: dict[Resource, Feed] = {}
-        self._is_discovered = False
+        self._has_run_discovery = False
         self._recheck_wanted = Changes()
 
     async def run(self) -> None:
@@ -85,14 +85,14 @@ class Watcher:
                 for kind in KINDS:
                     self._add_feed(kind, tasks)
                 tasks.create_task(self._recheck_after_outages(self._sources.connection))
-                tasks.create_task(self._follow_secrets())
+                tasks.create_task(self._follow_secrets_once_settled())
                 if components:
-                    # Poll the proxy's routes and the controllers' errors into the model.
+                    # Poll the proxy's listeners and the controllers' errors into the model.
                     snapshot = self.model.snapshot
                     tasks.create_task(follow_reports(snapshot, self.changes, access, components))
                 while True:
                     version = self._recheck_wanted.version
-                    await self._discover(tasks)
+                    await self._sync_gateway_feeds(tasks)
                     await asyncio.sleep(RECHECK_MIN_S)
                     await self._recheck_wanted.after(version, RECHECK_S - RECHECK_MIN_S)
                     for feed in self._feeds.values():
@@ -104,7 +104,7 @@ class Watcher:
     async def settled(self) -> None:
         """Wait until every list request has completed or been denied."""
         while self.failure is None:
-            if self._is_discovered and all(feed.is_settled for feed in self._feeds.values()):
+            if self._has_run_discovery and all(feed.is_settled for feed in self._feeds.values()):
                 return
             await self.changes.after(self.changes.version)
         raise self.failure
@@ -128,8 +128,14 @@ class Watcher:
             yield namespace, diagnosis.findings
             expires_in_s = diagnosis.expires_s - self._sources.clock.monotonic_s()
             await self.changes.after(diagnosis.version, expires_in_s)
-            is_quiet = self.changes.version == diagnosis.version and not diagnosis.findings
-            if is_quiet and not has_own_findings() and self._diagnoses.stays_healthy(namespace):
+            is_unchanged_and_healthy = (
+                self.changes.version == diagnosis.version and not diagnosis.findings
+            )
+            if (
+                is_unchanged_and_healthy
+                and not has_own_findings()
+                and self._diagnoses.stays_healthy(namespace)
+            ):
                 # Time alone cannot cause a finding, so wait for a change without a timeout.
                 await self.changes.after(diagnosis.version)
 
@@ -154,7 +160,7 @@ class Watcher:
         feed.want(set(self.users))
         self._feeds[kind.resource] = feed
 
-    async def _follow_secrets(self) -> None:
+    async def _follow_secrets_once_settled(self) -> None:
         """Poll the Secrets that Ingresses refer to, once the model is filled."""
         await self.settled()
         await follow_secrets(self.model.snapshot, self.changes, self._sources.clients.client)
@@ -168,21 +174,22 @@ class Watcher:
                     self._recheck_wanted.notify()
                 was_connected = is_connected
 
-    async def _discover(self, tasks: asyncio.TaskGroup) -> None:
+    async def _sync_gateway_feeds(self, tasks: asyncio.TaskGroup) -> None:
         """Start and stop the feeds of the Gateway API, whose CRDs can be installed or removed."""
         try:
             kinds = await self._sources.discover()
             served_resources = {kind.resource for kind in kinds.values()}
         except ApiError:
             served_resources = set(self._feeds)  # until the next recheck
-        has_changed = self.model.add_resources(served_resources) or not self._is_discovered
+        has_new_resources = self.model.add_resources(served_resources)
+        has_changed = has_new_resources or not self._has_run_discovery
         served_gateway_resources = set(filter(gateway_objects.is_examined, served_resources))
         watched_gateway_resources = set(filter(gateway_objects.is_examined, self._feeds))
         for resource in watched_gateway_resources - served_gateway_resources:
             self._feeds.pop(resource).close()
         for resource in served_gateway_resources - watched_gateway_resources:
             self._add_feed(gateway_objects.kind_of(resource), tasks)
-        self._is_discovered = True
+        self._has_run_discovery = True
         if has_changed:
             self.changes.notify()
 
@@ -212,8 +219,8 @@ class Live:
         """
         namespace = selected or self._sources.clients.access.namespace
         if self._running is None or self._running.watcher.failure is not None:
-            new = Watcher(self._sources, self._tasks)
-            self._running = _Running(new, self._tasks.create_task(new.run()))
+            new_watcher = Watcher(self._sources, self._tasks)
+            self._running = _Running(new_watcher, self._tasks.create_task(new_watcher.run()))
         watcher, task = self._running
         watcher.use(namespace)
         try:

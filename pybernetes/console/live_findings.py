@@ -45,7 +45,7 @@ LOG_REFRESH_S: Final = 30.0
 CACHED_LOGS_MAX: Final = 200
 
 
-def _tick_s(cpu_s: float) -> float:
+def _refresh_interval_s(cpu_s: float) -> float:
     """Return the interval at which to repeat work that took `cpu_s` of CPU time."""
     return min(max(TICK_S, cpu_s / IDLE_CPU_SHARE), TICK_MAX_S)
 
@@ -64,7 +64,7 @@ class Diagnosis(NamedTuple):
     @property
     def expires_s(self) -> float:
         """The time at which the findings may become stale even if no object changes."""
-        return self.computed_s + _tick_s(self.cpu_s)
+        return self.computed_s + _refresh_interval_s(self.cpu_s)
 
 
 class Diagnoses:
@@ -90,7 +90,7 @@ class Diagnoses:
                 return old
         start_s = time.thread_time()
         findings = diagnose.everything(self._snapshot, self._clock.now(), namespace)
-        new = Diagnosis(findings, version, now_s, time.thread_time() - start_s)
+        new = Diagnosis(findings, version, computed_s=now_s, cpu_s=time.thread_time() - start_s)
         self._cached[namespace] = new
         return new
 
@@ -102,27 +102,27 @@ class Diagnoses:
 async def follow_reports(
     snapshot: Snapshot, changes: Changes, access: Access, addresses: evidence.Addresses
 ) -> None:
-    """Keep the proxy's routes and the controllers' errors current, as far as they are readable."""
+    """Keep the proxy's listeners and the controllers' errors current, if they are readable."""
     while True:
-        fresh = Snapshot()
+        reports = Snapshot()
         start_s = time.thread_time()
-        await evidence.read_reports(fresh, access, addresses)
-        if (fresh.routes, fresh.sync_errors) != (snapshot.routes, snapshot.sync_errors):
-            snapshot.routes = fresh.routes
-            snapshot.sync_errors = fresh.sync_errors
+        await evidence.read_reports(reports, access, addresses)
+        if (reports.listeners, reports.sync_errors) != (snapshot.listeners, snapshot.sync_errors):
+            snapshot.listeners = reports.listeners
+            snapshot.sync_errors = reports.sync_errors
             changes.notify()
-        await asyncio.sleep(max(REPORTS_TICK_S, _tick_s(time.thread_time() - start_s)))
+        await asyncio.sleep(max(REPORTS_TICK_S, _refresh_interval_s(time.thread_time() - start_s)))
 
 
 async def follow_secrets(snapshot: Snapshot, changes: Changes, client: ObjectsClient) -> None:
     """Poll the Secrets that Ingresses refer to; a watch would need access to all Secrets."""
     while True:
-        before = (snapshot.secrets, snapshot.unread_secrets)
+        before = (snapshot.secrets, snapshot.secrets_not_fetched)
         start_s = time.thread_time()
         await read_secrets(client, snapshot, ingress_problems.secrets_used(snapshot))
-        if (snapshot.secrets, snapshot.unread_secrets) != before:
+        if (snapshot.secrets, snapshot.secrets_not_fetched) != before:
             changes.notify()
-        await asyncio.sleep(_tick_s(time.thread_time() - start_s))
+        await asyncio.sleep(_refresh_interval_s(time.thread_time() - start_s))
 
 
 class _Run(NamedTuple):
@@ -130,6 +130,10 @@ class _Run(NamedTuple):
 
     restart_count: int
     has_ended: bool
+
+
+_LogKey = tuple[str, str]
+"""A pod's UID and a container. For a deleted pod: its sealed log and its `namespace/name`."""
 
 
 class _Tail(NamedTuple):
@@ -148,9 +152,9 @@ class LogTails:
         self._changes = changes
         self._rest = rest
         self._tasks = tasks
-        self._tails: dict[tuple[str, str], _Tail] = {}
-        """Log tails by pod UID and container, oldest first."""
-        self._reading: set[tuple[str, str]] = set()
+        self._tails: dict[_LogKey, _Tail] = {}
+        """The cached logs, oldest first."""
+        self._reading: set[_LogKey] = set()
 
     def added_to(self, findings: Sequence[Finding]) -> list[Finding]:
         """Return the findings with the cached logs attached, and start reading the missing logs.
@@ -159,7 +163,8 @@ class LogTails:
         """
         log_requests = dict.fromkeys(finding.wants_log for finding in findings if finding.wants_log)
         logs = {
-            request: self._lines(request) for request in list(log_requests)[: evidence.LOGS_MAX]
+            request: self._get_and_refresh(request)
+            for request in list(log_requests)[: evidence.LOGS_MAX]
         }
         return [
             evidence.with_log(finding, logs[finding.wants_log])
@@ -168,7 +173,7 @@ class LogTails:
             for finding in findings
         ]
 
-    def _lines(self, request: LogRequest) -> tuple[str, ...]:
+    def _get_and_refresh(self, request: LogRequest) -> tuple[str, ...]:
         """Return the cached lines of a log, and start reading it if they are missing or old."""
         pod = self._snapshot.get(Pod, request.namespace, request.pod)
         if request.sealed:  # the request carries a deleted pod's log, encrypted
@@ -186,7 +191,7 @@ class LogTails:
             self._tasks.create_task(self._read(key, run, request))
         return tail.lines if tail else ()
 
-    async def _read(self, key: tuple[str, str], run: _Run, request: LogRequest) -> None:
+    async def _read(self, key: _LogKey, run: _Run, request: LogRequest) -> None:
         try:
             lines = await evidence.log_tail(self._rest, request)
             is_final = run.has_ended
@@ -195,9 +200,11 @@ class LogTails:
             is_final = False
         self._reading.remove(key)
         self._tails.pop(key, None)  # so that the key moves to the end, as the newest
-        self._tails[key] = _Tail(run, lines, inf if is_final else time.monotonic() + LOG_REFRESH_S)
+        expires_s = inf if is_final else time.monotonic() + LOG_REFRESH_S
+        self._tails[key] = _Tail(run, lines, expires_s)
         if len(self._tails) > CACHED_LOGS_MAX:
-            del self._tails[next(iter(self._tails))]
+            oldest_key = next(iter(self._tails))
+            del self._tails[oldest_key]
         self._changes.notify()
 
 

@@ -57,7 +57,7 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
         await watcher.settled()  # until all of its lists have completed or been denied
         snapshot = watcher.model.snapshot
         typed_kind = BY_RESOURCE.get(ref.resource)
-        extra = _ExtraObject(typed_kind, watcher.changes)
+        unmodelled = _UnmodelledObject(typed_kind, watcher.changes)
         mirror = None
         is_in_model = (
             typed_kind is not None
@@ -66,21 +66,21 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
         )
         if not is_in_model:  # then the object needs a watch of its own
             selection = Selection(kind, ref.namespace, ref.name)
-            mirror = stack.enter_context(cluster.mirrors.private(selection, extra))
+            mirror = stack.enter_context(cluster.mirrors.private(selection, unmodelled))
             await anext(mirror.updates())  # wait for its first list
 
         def explain() -> list[Finding]:
             """Return the findings about this one object."""
-            if extra.tree is None or snapshot.find(ref) is not None:
+            if unmodelled.tree is None or snapshot.find(ref) is not None:
                 return diagnose.explain(snapshot, ref, cluster.clock.now())
-            return diagnose.explain_other(snapshot, ref, extra.tree, cluster.clock.now())
+            return diagnose.explain_other(snapshot, ref, unmodelled.tree, cluster.clock.now())
 
         # While `explain` returns findings, updates also come with time, not only with changes.
         async for _, findings in watcher.updates(namespace, has_own_findings=explain):
             if mirror is not None and mirror.error:
                 raise mirror.error
             cards = Cards(watcher.model, findings)
-            obj = snapshot.find(ref) or extra.typed()
+            obj = snapshot.find(ref) or unmodelled.typed()
             shown = reword_findings(watcher.logs.added_to(explain()), cluster.hint)
             yield relations(cards, ref, obj, shown)
 
@@ -89,7 +89,7 @@ class _Metadata(msgspec.Struct, frozen=True):
     metadata: ObjectMeta = ObjectMeta()
 
 
-class _ExtraObject(Objects):
+class _UnmodelledObject(Objects):
     """Receives the updates of one watched object that the model lacks, and notifies `changes`.
 
     If the object's kind has no typed class (`kind` is None), only its metadata is read.
@@ -106,18 +106,18 @@ class _ExtraObject(Objects):
         key = super().put(row)
         # A new resourceVersion alone must not count as a change.
         self.objects[key]["metadata"].pop("resourceVersion", None)
-        self._set(self.objects[key])
+        self._set_tree(self.objects[key])
         return key
 
     def remove(self, key: Key) -> None:
         super().remove(key)
-        self._set(None)
+        self._set_tree(None)
 
     def typed(self) -> Any:
         """Return the object as an instance of its class; None if it does not exist."""
         return self.tree and msgspec.convert(self.tree, self._kind)
 
-    def _set(self, tree: Json | None) -> None:
+    def _set_tree(self, tree: Json | None) -> None:
         if tree != self.tree:
             self.tree = tree
             self._changes.notify()

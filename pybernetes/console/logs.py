@@ -35,7 +35,7 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     ref = Ref(resource="pods", namespace=params.namespace, name=params.name)
     kind, path = await cluster.locate(ref, "log")
     log = _Log(cluster, params, path)
-    last_read: Run | None = None
+    last_run_read: Run | None = None
     # The mirror is a watched copy of the pod. Each round reads the log to its end, and then waits
     # for the pod to change.
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
@@ -48,12 +48,12 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
             should_retry = run.is_running and not params.previous
             if not run.has_log:
                 message = run.message
-            elif run != last_read or should_retry:
+            elif run != last_run_read or should_retry:
                 try:
                     async with aclosing(log.read(run)) as updates:
                         async for update in updates:
                             yield update
-                    last_read = run
+                    last_run_read = run
                 except Forbidden:
                     raise
                 except ApiError as error:
@@ -80,10 +80,10 @@ class _Log:
 
     def make_update(self, lines: list[str], message: str) -> Json:
         """Return the next update for the page, and record it as sent."""
-        resets = self._needs_reset
+        needs_reset = self._needs_reset
         self._needs_reset = False
         self.message = message
-        return {"lines": lines, "reset": resets, "message": message}
+        return {"lines": lines, "reset": needs_reset, "message": message}
 
     def run_of(self, pod: Json | None) -> Run:
         """Return the container's latest run. Raises BadRequest if the pod has no such container."""
@@ -112,15 +112,15 @@ class _Log:
             yield self.make_update([], "")  # clear the former run's lines, or the old message
         while True:
             async with aclosing(self._read_batches(query)) as batches:
-                is_first = True
+                is_first_batch = True
                 async for lines in batches:
                     if lines is None:  # reconnect, which starts again near the end
                         self.message = SKIPPED
                         break
-                    self._needs_reset = is_first  # each connection sends the tail again
-                    is_first = False
+                    self._needs_reset = is_first_batch  # each connection sends the tail again
+                    is_first_batch = False
                     is_truncated = len(lines) > MESSAGE_LINES_MAX
-                    message = SKIPPED if is_truncated else self.message or ""
+                    message = SKIPPED if is_truncated else (self.message or "")
                     yield self.make_update(lines[-MESSAGE_LINES_MAX:], message)
                 else:  # the log has ended
                     return
@@ -129,7 +129,7 @@ class _Log:
         """Yield the lines of one connection, and None if they come too fast."""
         splitter = Lines()
         line_count = 0
-        full_chunks = 0
+        consecutive_full_chunks = 0
         async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
             while True:
                 async with self._cluster.connection.guard():  # raises if an outage begins
@@ -142,6 +142,6 @@ class _Log:
                 # The initial tail always comes in full chunks, and does not count.
                 is_full = line_count > TAIL_LINES and len(chunk) >= FULL_CHUNK_BYTES
                 line_count += len(lines)
-                full_chunks = full_chunks + 1 if is_full else 0
-                if full_chunks >= FULL_CHUNKS_MAX:
+                consecutive_full_chunks = consecutive_full_chunks + 1 if is_full else 0
+                if consecutive_full_chunks >= FULL_CHUNKS_MAX:
                     yield None

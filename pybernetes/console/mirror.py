@@ -87,7 +87,8 @@ class Mirror(Generic[S]):
         async for _ in self.changes:
             if self.error:
                 raise self.error
-            if self.is_complete or (partial and self.changes.version):
+            has_first_chunk = self.changes.version > 0
+            if self.is_complete or (partial and has_first_chunk):
                 yield self.store
 
     async def current(self) -> S:
@@ -111,19 +112,26 @@ class Mirror(Generic[S]):
 
     async def _follow(self) -> None:
         """List and watch for as long as that is allowed, and poll from then on."""
-        retrying = self._connection.retrying  # repeats a call after outages and transient errors
         with suppress(Forbidden, MethodNotAllowed):
-            while "watch" in self._selection.kind.verbs:
-                with suppress(Gone):  # the list's continue token has expired, so list again
-                    await retrying(self._list)
-                    await self._watch_until_stale()
-                await asyncio.sleep(REWATCH_PAUSE_S)
+            if "watch" in self._selection.kind.verbs:
+                await self._list_and_watch_forever()
+        await self._poll_forever()
+
+    async def _list_and_watch_forever(self) -> None:
+        """Raises Forbidden or MethodNotAllowed once the selection cannot be watched."""
+        while True:
+            with suppress(Gone):  # the list's continue token has expired, so list again
+                await self._connection.retrying(self._list)
+                await self._watch_until_relist()
+            await asyncio.sleep(REWATCH_PAUSE_S)
+
+    async def _poll_forever(self) -> None:
         while True:
             with suppress(Gone):
-                await retrying(self._get if self._selection.name else self._list)
+                await self._connection.retrying(self._get if self._selection.name else self._list)
             await asyncio.sleep(POLL_OBJECT_S if self._selection.name else POLL_LIST_S)
 
-    async def _read(self, path: str, query: Mapping[str, str], *, is_list: bool) -> Table:
+    async def _fetch_table(self, path: str, query: Mapping[str, str], *, is_list: bool) -> Table:
         query = {**query, "includeObject": self.store.include}
         response = await self._rest.request(
             "GET", path, query, accept=tables.ACCEPT, timeout_s=LIST_TIMEOUT_S
@@ -135,40 +143,42 @@ class Mirror(Generic[S]):
 
     async def _list(self) -> None:
         """List the selection into the store, and remove the rows that no longer exist."""
-        stale = self.store.keys()
-        chunk = {"limit": str(FIRST_CHUNK_ROWS)}
+        unseen_keys = self.store.keys()
+        paging = {"limit": str(FIRST_CHUNK_ROWS)}
         while True:
-            table = await self._read(self._path, {**self._selection.query(), **chunk}, is_list=True)
+            table = await self._fetch_table(
+                self._path, {**self._selection.query(), **paging}, is_list=True
+            )
             for row in table.rows or ():
                 key = self.store.put(row)
-                stale.discard(key)
+                unseen_keys.discard(key)
             if not table.metadata.next:  # the continue token
                 break
             self.changes.notify()
-            chunk = {"limit": str(CHUNK_ROWS), "continue": table.metadata.next}
+            paging = {"limit": str(CHUNK_ROWS), "continue": table.metadata.next}
         self._resource_version = table.metadata.resource_version
-        self._finish_read(stale)
+        self._finish_read(unseen_keys)
 
     async def _get(self) -> None:
         """Read the one named object into the store, or remove it if it no longer exists."""
-        stale = self.store.keys()
+        unseen_keys = self.store.keys()
         selection = self._selection
         with suppress(NotFound):
             path = path_of(selection.kind.resource, selection.namespace, selection.name)
-            table = await self._read(path, {}, is_list=False)
+            table = await self._fetch_table(path, {}, is_list=False)
             for row in table.rows or ():
                 key = self.store.put(row)
-                stale.discard(key)
-        self._finish_read(stale)
+                unseen_keys.discard(key)
+        self._finish_read(unseen_keys)
 
-    def _finish_read(self, stale: set[tables.Key]) -> None:
-        """Remove the `stale` rows, which a complete read did not return, and notify the readers."""
-        for key in stale:
+    def _finish_read(self, unseen_keys: set[tables.Key]) -> None:
+        """Remove the rows that a complete read did not return, and notify the readers."""
+        for key in unseen_keys:
             self.store.remove(key)
         self.is_complete = True
         self.changes.notify()
 
-    async def _watch_until_stale(self) -> None:
+    async def _watch_until_relist(self) -> None:
         """Watch until a relist is required, as after 410 Gone."""
         try:
             while True:
@@ -193,22 +203,22 @@ class Mirror(Generic[S]):
             async for chunk in chunks:
                 *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in filter(None, lines):
-                    self._apply(*tables.parse_event(line))
+                    self._apply_event(*tables.parse_event(line))
 
-    def _apply(self, type: str, table: Table) -> None:
-        if type != "BOOKMARK":
+    def _apply_event(self, event_type: str, table: Table) -> None:
+        if event_type != "BOOKMARK":
             if table.column_definitions and table.column_definitions != self._columns:
                 raise Gone("the columns have changed")
             for row in table.rows or ():
                 key = self.store.put(row)  # even for a deletion: only the store decodes the key
-                if type == "DELETED":
+                if event_type == "DELETED":
                     self.store.remove(key)
             self.changes.notify()
         self._resource_version = table.metadata.resource_version
 
 
 @dataclass(slots=True)
-class _Shared:
+class _SharedMirror:
     """A running mirror with its number of users, and the timer that stops it once it has none."""
 
     mirror: Mirror[Any]
@@ -224,7 +234,7 @@ class Mirrors:
         self._rest = rest
         self._connection = connection
         self._tasks = tasks
-        self._shared: dict[Selection, _Shared] = {}
+        self._shared: dict[Selection, _SharedMirror] = {}
 
     @contextmanager
     def private(self, selection: Selection, store: S) -> Iterator[Mirror[S]]:
@@ -253,7 +263,7 @@ class Mirrors:
             entry.expiry.cancel()
         if entry is None or entry.mirror.error:
             mirror = Mirror(self._rest, self._connection, selection, new_store())
-            entry = _Shared(mirror, self._tasks.create_task(mirror.run()))
+            entry = _SharedMirror(mirror, self._tasks.create_task(mirror.run()))
             if enrich is not None:
                 enriching = self._tasks.create_task(enrich(mirror))
                 entry.task.add_done_callback(lambda _: enriching.cancel())

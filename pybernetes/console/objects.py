@@ -30,7 +30,7 @@ PODS_PER_SECOND_MAX = 50
 """The most pods whose metrics are read per second; a large workload is sampled less often."""
 NO_METRICS = "There are no metrics, because nothing is running or the node does not respond."
 
-_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+_ACCESS_REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
 async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
@@ -39,11 +39,11 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     retrying = cluster.connection.retrying  # repeats a read after outages and transient errors
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
-        async for update in mirror.updates():
-            obj = update.only()
+        async for store in mirror.updates():
+            obj = store.only()
             # The details begin with the columns that `kubectl get` shows for the object.
-            cells = update.cells.get((ref.namespace, ref.name), ())
-            facts = details.table_facts(update.columns, cells)
+            cells = store.cells.get((ref.namespace, ref.name), ())
+            facts = details.table_facts(store.columns, cells)
             value = await asyncio.to_thread(details.describe, kind, ref, obj, allowed)
             value["facts"] = facts + value["facts"]
             if obj and "scale" in kind.subresources:
@@ -59,7 +59,7 @@ async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
     for permission in dict.fromkeys(permissions):
         review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
         body = {**review, "spec": {"resourceAttributes": permission._asdict()}}
-        response = await cluster.rest.request("POST", _REVIEWS, body=body)
+        response = await cluster.rest.request("POST", _ACCESS_REVIEWS_PATH, body=body)
         allowed[permission] = response.json()["status"].get("allowed", False)
     return [
         action
@@ -95,12 +95,14 @@ async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
         uid = event["involvedObject"].get("uid")
         group, _, _ = api_version.rpartition("/")
         is_of_group = not api_version or group == kind.resource.group
-        # a kubelet's events have the node's name as its UID
-        return is_of_group and (not ref.uid or not uid or uid in (ref.uid, ref.name))
+        can_compare_uids = ref.uid and uid
+        # A kubelet's events have the node's name in place of its UID.
+        is_other_object = can_compare_uids and uid not in (ref.uid, ref.name)
+        return is_of_group and not is_other_object
 
     with cluster.mirrors.private(selection, Objects()) as mirror:
-        async for update in mirror.updates():
-            yield {"events": newest(filter(is_about, update.objects.values()))}
+        async for store in mirror.updates():
+            yield {"events": newest(filter(is_about, store.objects.values()))}
 
 
 async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
@@ -143,7 +145,9 @@ async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json],
     except ApiError as error:
         return [], error.message
     items = [response] if source.name else response.get("items") or []
-    return items, "" if items else NO_METRICS
+    if not items:
+        return [], NO_METRICS
+    return items, ""
 
 
 async def secret(cluster: Cluster, ref: Ref) -> Json:

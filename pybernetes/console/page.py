@@ -33,7 +33,7 @@ PAUSE_MAX_S = 2.0
 CPU_SHARE = 0.25
 """A view pauses longer while the process uses more than this share of a core."""
 
-_REQUEST = msgspec.json.Decoder(params.Request)
+_REQUEST_DECODER = msgspec.json.Decoder(params.Request)
 _log = get_logger("console")
 
 
@@ -44,7 +44,7 @@ class Page:
         self._ws = ws
         self._cluster = cluster
         self._channels: dict[int, asyncio.Task[None]] = {}
-        self._sending = asyncio.Lock()
+        self._send_lock = asyncio.Lock()
 
     async def run(self, session: str) -> None:
         """Serve the page until its socket closes."""
@@ -53,11 +53,11 @@ class Page:
         await self._send({"session": session, **welcome})
         async with TaskGroup() as tasks:
             reporting = tasks.create_task(self._report_connection())
-            problem = await self._receive(tasks)
+            violation = await self._receive(tasks)
             for task in (reporting, *self._channels.values()):
                 task.cancel()
-        if problem:
-            await self._ws.close(code=WSCloseCode.POLICY_VIOLATION, message=problem.encode())
+        if violation:
+            await self._ws.close(code=WSCloseCode.POLICY_VIOLATION, message=violation.encode())
 
     async def _receive(self, tasks: asyncio.TaskGroup) -> str:
         """Handle requests until the socket closes; return "", or how the protocol was violated."""
@@ -65,7 +65,7 @@ class Page:
             if message.type is not WSMsgType.TEXT:
                 return "expected a text message"
             try:
-                request = _REQUEST.decode(message.data)
+                request = _REQUEST_DECODER.decode(message.data)
             except (msgspec.DecodeError, RecursionError):
                 return "malformed request"
             if request.close is not None:
@@ -75,7 +75,7 @@ class Page:
                 return "a request needs an id that is not in use"
             elif len(self._channels) >= CHANNELS_MAX:
                 error = TooManyRequests(f"a page may have at most {CHANNELS_MAX} open channels")
-                await self._send({"id": request.id, **_failure(error)})
+                await self._send({"id": request.id, **_error_reply(error)})
             else:
                 self._channels[request.id] = tasks.create_task(
                     self._run_channel(request.id, request)
@@ -89,7 +89,7 @@ class Page:
                 await self._send({"connected": connected, "message": message})
 
     async def _run_channel(self, id: int, request: params.Request) -> None:
-        end: Json = {"done": True}
+        final_reply: Json = {"done": True}
         try:
             channel = CHANNELS.get(request.open)
             if channel is None:
@@ -102,24 +102,24 @@ class Page:
             else:
                 await self._stream_view(id, channel, arguments)
         except ApiError as error:
-            end = _failure(error)
+            final_reply = _error_reply(error)
         except Exception as error:
             _log.exception("channel failed", channel=request.open)
             text = f"internal error ({type(error).__name__}); see the console's terminal"
-            end = _failure(ApiError(text))
-        await self._send({"id": id, **end})
+            final_reply = _error_reply(ApiError(text))
+        await self._send({"id": id, **final_reply})
         self._channels.pop(id, None)
 
     async def _stream_view(self, id: int, view: View, arguments: Any) -> None:
-        sent = b""
+        last_sent = b""
         async with aclosing(view.run(self._cluster, arguments)) as values:
             start_s = time.monotonic()
             start_cpu_s = time.process_time()
             async for value in values:
                 encoded = msgspec.json.encode(value)
                 # Skip a repeated value, unless the view yields increments, each of which counts.
-                if view.is_incremental or encoded != sent:
-                    sent = encoded
+                if view.is_incremental or encoded != last_sent:
+                    last_sent = encoded
                     await self._send({"id": id, "data": msgspec.Raw(encoded)})
                 used_cpu_s = time.process_time() - start_cpu_s
                 # With a share of 0.25, a round that used 0.1 s of CPU should last 0.4 s in all.
@@ -131,10 +131,10 @@ class Page:
 
     async def _send(self, reply: Json) -> None:
         encoded = msgspec.json.encode(reply)
-        async with self._sending:
+        async with self._send_lock:
             with suppress(ConnectionError):  # `_receive` sees the closed socket too
                 await self._ws.send_frame(encoded, WSMsgType.TEXT)
 
 
-def _failure(error: ApiError) -> Json:
+def _error_reply(error: ApiError) -> Json:
     return {"error": {"code": error.http_code, "message": error.message}}

@@ -49,7 +49,7 @@ HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
 }
 
-_HOST = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]{1,5})?")
+_ALLOWED_HOST = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]{1,5})?")
 """Allowed Host headers, to prevent DNS rebinding.
 
 Any port is allowed, because `ssh -L` may change it.
@@ -96,7 +96,7 @@ class _Server(web.Server):
         self._files = StaticFiles()
         self._anonymous: dict[object, asyncio.Transport] = {}
         """The connections without a login, oldest first, by their handler (`request.protocol`)."""
-        self._admitted: list[asyncio.Transport] = []
+        self._logged_in: list[asyncio.Transport] = []
         """The connections of the pages that have logged in."""
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
@@ -113,12 +113,12 @@ class _Server(web.Server):
         self._anonymous.pop(handler, None)
 
     def disconnect(self) -> None:
-        for transport in (*self._anonymous.values(), *self._admitted):
+        for transport in (*self._anonymous.values(), *self._logged_in):
             transport.abort()
 
     async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
         host = request.headers.get("Host", "")
-        if not _HOST.fullmatch(host):
+        if not _ALLOWED_HOST.fullmatch(host):
             response = web.Response(status=403, text="The host must be 127.0.0.1 or localhost.\n")
         elif request.method not in ("GET", "HEAD"):
             response = web.Response(status=405, headers={"Allow": "GET, HEAD"})
@@ -141,15 +141,15 @@ class _Server(web.Server):
         session = await self._log_in(ws, transport)
         if session is None:
             await ws.close(code=NOT_LOGGED_IN, message=b"not logged in")
-        elif len(self._admitted) >= PAGES_MAX:
+        elif len(self._logged_in) >= PAGES_MAX:
             await ws.close(code=WSCloseCode.TRY_AGAIN_LATER, message=b"too many open pages")
         else:
             self._anonymous.pop(request.protocol, None)
-            self._admitted.append(transport)
+            self._logged_in.append(transport)
             try:
                 await Page(ws, self._cluster).run(session)
             finally:
-                self._admitted.remove(transport)
+                self._logged_in.remove(transport)
         return ws
 
     async def _log_in(self, ws: web.WebSocketResponse, transport: asyncio.Transport) -> str | None:

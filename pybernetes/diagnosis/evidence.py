@@ -26,7 +26,7 @@ from pybernetes.tasks import TaskGroup
 
 from .core import shared_ports, tracer
 from .core.findings import Finding, LogRequest
-from .core.snapshot import RouteReport, Snapshot, SyncError
+from .core.snapshot import ListenerReport, Snapshot, SyncError
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ class Gap(NamedTuple):
 async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:
     """Return the findings with the last lines of the logs that they request, and any gaps."""
     requests = list(dict.fromkeys(finding.wants_log for finding in findings if finding.wants_log))
-    logs: dict[LogRequest | None, tuple[str, ...]] = {}
+    logs: dict[LogRequest, tuple[str, ...]] = {}
     gaps: set[Gap] = set()
     if len(requests) > LOGS_MAX:
         gaps.add(Gap("pods/log", f"only the first {LOGS_MAX} logs are read"))
@@ -73,8 +73,10 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
     async with TaskGroup() as tasks:
         for request in requests[:LOGS_MAX]:
             tasks.create_task(read(request))
-    # A finding that wants no log has the key None, which is never in `logs`.
-    completed = [with_log(finding, logs.get(finding.wants_log, ())) for finding in findings]
+    completed = []
+    for finding in findings:
+        log = logs.get(finding.wants_log, ()) if finding.wants_log else ()
+        completed.append(with_log(finding, log))
     return completed, sorted(gaps)
 
 
@@ -112,14 +114,14 @@ def _format_line(line: str, count: int) -> str:
 async def read_reports(
     snapshot: Snapshot, access: Access, addresses: Addresses, namespace: str = ""
 ) -> list[Gap]:
-    """Put the controllers' errors and the proxy's routes into a snapshot. Return any gaps."""
+    """Put the controllers' errors and the proxy's listeners into a snapshot. Return any gaps."""
     gaps = []
 
     async def read_controller(channel: grpc.aio.Channel) -> None:
         snapshot.sync_errors = await _read_sync_errors(channel)
 
     async def read_proxy(channel: grpc.aio.Channel) -> None:
-        snapshot.routes = await _read_routes(channel, namespace)
+        snapshot.listeners = await _read_listeners(channel, namespace)
 
     async def read(name: str, call: Callable[[grpc.aio.Channel], Awaitable[None]]) -> None:
         try:
@@ -128,7 +130,7 @@ async def read_reports(
             gaps.append(Gap.of(name, error))
 
     snapshot.sync_errors = ()
-    snapshot.routes = {}
+    snapshot.listeners = {}
     async with TaskGroup() as tasks:
         tasks.create_task(read("controller", read_controller))
         # Skip the proxy if the cluster is known to have none, as on macOS. If no address at all is
@@ -170,14 +172,17 @@ async def _read_sync_errors(channel: grpc.aio.Channel) -> list[SyncError]:
     ]
 
 
-async def _read_routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, list[RouteReport]]:
-    routes: dict[str, list[RouteReport]] = {}
+async def _read_listeners(
+    channel: grpc.aio.Channel, namespace: str
+) -> dict[str, list[ListenerReport]]:
+    """Return the proxy's listeners by Service. Its RPC calls each of them a route."""
+    listeners: dict[str, list[ListenerReport]] = {}
     request = ListRoutesRequest(namespace=namespace)
     while True:
         reply = await RoutesStub(channel).List(request, timeout=TIMEOUT_S)
         for route in reply.routes:
             unhealthy = tuple(backend.address for backend in route.backends if not backend.healthy)
-            report = RouteReport(
+            report = ListenerReport(
                 port_name=route.port_name,
                 address=route.address,
                 backend_count=route.backend_count,
@@ -185,7 +190,7 @@ async def _read_routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, l
                 unhealthy_backends=unhealthy,
                 error=route.error,
             )
-            routes.setdefault(route.service, []).append(report)
+            listeners.setdefault(route.service, []).append(report)
         if not reply.next_page_token:
-            return routes
+            return listeners
         request.page_token = reply.next_page_token

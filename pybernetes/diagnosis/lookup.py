@@ -56,30 +56,32 @@ class Lookups:
         """The resources that were listed in the whole cluster."""
         self._client = client
         self._snapshot = snapshot
-        self._served: list[Resource] = []
+        self._watchable_resources: list[Resource] = []
 
-    async def diagnose(self, run: Callable[[], list[Finding]]) -> list[Finding]:
+    async def diagnose(self, run_rules: Callable[[], list[Finding]]) -> list[Finding]:
         """Run the rules until they ask for nothing new. Raises ApiError."""
         lookups = self._snapshot.lookups
-        findings = run()
+        findings = run_rules()
         while pending := [lookup for lookup, result in lookups.items() if result is None]:
-            if not self._served:
+            if not self._watchable_resources:
                 served = await self._client.preferred_resources()
-                self._served = [entry.resource for entry in served if "watch" in entry.verbs]
-            await run_concurrently(map(self._answer, pending))
+                self._watchable_resources = [
+                    entry.resource for entry in served if "watch" in entry.verbs
+                ]
+            await run_concurrently(map(self._fulfill, pending))
             if any(lookups[lookup] for lookup in pending):
-                findings = run()
+                findings = run_rules()
         if len(lookups) == LOOKUPS_MAX:  # the snapshot has ignored any further requests
             self.gaps.add(Gap("managers", f"only {LOOKUPS_MAX} related objects are read"))
         return findings
 
-    async def _answer(self, lookup: Lookup) -> None:
+    async def _fulfill(self, lookup: Lookup) -> None:
         """Read the objects that a lookup asks for, and store them in the snapshot."""
         objects: dict[Ref, Json] = {}
 
-        async def read(resource: Resource) -> None:
+        async def collect_from(resource: Resource) -> None:
             try:
-                for tree in await self._read(resource, lookup):
+                for tree in await self._fetch_from(resource, lookup):
                     meta = tree["metadata"]
                     objects[Ref.to(resource, meta.get("namespace", ""), meta["name"])] = tree
             except errors.NotFound:
@@ -87,25 +89,27 @@ class Lookups:
             except errors.ApiError as error:
                 # A search for dependents tries every custom resource; one gap covers all that are
                 # forbidden.
-                is_search = lookup.dependents_of and isinstance(error, errors.Forbidden)
-                what = "custom resources" if is_search else resource_name(resource)
+                is_forbidden_search = lookup.owner_uid and isinstance(error, errors.Forbidden)
+                what = "custom resources" if is_forbidden_search else resource_name(resource)
                 self.gaps.add(Gap.of(what, error))
 
         await run_concurrently(
-            read(resource) for resource in self._served if _is_searched(lookup, resource)
+            collect_from(resource)
+            for resource in self._watchable_resources
+            if _is_searched(lookup, resource)
         )
         self._snapshot.lookups[lookup] = dict(sorted(objects.items()))
 
-    async def _read(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
+    async def _fetch_from(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
         """Read an owner's dependents, one named object, or else all objects of a resource."""
         client = self._client
         ref = Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
-        if lookup.dependents_of:  # the owner's UID
+        if lookup.owner_uid:
             candidates = await client.list(_metadata_only_kind(resource), ref.namespace)
             dependents = []
             for candidate in candidates.items:
                 meta = candidate.metadata
-                if any(owner.uid == lookup.dependents_of for owner in meta.owner_references):
+                if any(owner.uid == lookup.owner_uid for owner in meta.owner_references):
                     dependents.append(await client.get_raw(resource, meta.name, ref.namespace))
             return dependents
         if ref.name:
@@ -122,7 +126,7 @@ class Lookups:
 
 def _is_searched(lookup: Lookup, resource: Resource) -> bool:
     """Return whether a resource may have objects that a lookup asks for."""
-    if lookup.dependents_of:
+    if lookup.owner_uid:
         is_custom = "." in resource.group and not resource.group.endswith(".k8s.io")
         return is_custom and resource.namespaced
     singular = singular_name(resource.kind, resource.group)

@@ -43,6 +43,8 @@ GETS_MAX: Final = 50
 NAMESPACES_SHOWN: Final = 5
 _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
 """The errors that abort the diagnosis. Any other affects one resource, and becomes a gap."""
+_UNSCHEDULED: Final = ""
+"""The node name of a pod that has no node yet."""
 
 
 async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
@@ -71,7 +73,7 @@ class Reader:
         self.snapshot = Snapshot()
         self._client = client
         self._failures: dict[type[Any], errors.ApiError] = {}
-        self._read_in: dict[type[Any], set[str]] = {}
+        self._namespaces_listed: dict[type[Any], set[str]] = {}
         """The namespaces in which each kind has been listed; "" stands for all."""
         self._secret_gaps: list[Gap] = []
         """The gaps from reading Secrets. All other gaps are derived from `_failures`."""
@@ -84,16 +86,16 @@ class Reader:
         gateway_kinds = await self._gateway_kinds()
         await run_concurrently(self._list(kind) for kind in (*KINDS, *gateway_kinds))
         namespaces = [obj.metadata.name for obj in self.snapshot.list(Namespace)] or [own_namespace]
-        refused = [
+        forbidden_kinds = [
             kind
             for kind in (*NAMESPACED, *gateway_kinds)
             if isinstance(self._failures.get(kind), errors.Forbidden)
         ]
-        for name in namespaces:
-            await run_concurrently(self._list(kind, name) for kind in refused)
+        for namespace in namespaces:
+            await run_concurrently(self._list(kind, namespace) for kind in forbidden_kinds)
         # A kind is no gap after all if every namespace is known, and it was listed in each.
-        for kind in refused:
-            is_read_in_all = len(self._read_in.get(kind, ())) == len(namespaces)
+        for kind in forbidden_kinds:
+            is_read_in_all = len(self._namespaces_listed.get(kind, ())) == len(namespaces)
             if self.snapshot.has_read(Namespace) and is_read_in_all:
                 del self._failures[kind]
         await self._read_secrets()
@@ -103,7 +105,7 @@ class Reader:
         """Read a namespace, and the cluster-scoped objects that can explain its problems."""
         gateway_kinds = await self._gateway_kinds()
         lists = [self._list(kind, name) for kind in (*NAMESPACED, *CLASSES, *gateway_kinds)]
-        await run_concurrently([*lists, self._get(Namespace, [name])])
+        await run_concurrently([*lists, self._get_by_name(Namespace, [name])])
         await self._read_related_to_namespace(gateway_kinds)
         await self._read_secrets(name)
         self._mark_unreadable_kinds()
@@ -113,13 +115,13 @@ class Reader:
         snapshot = self.snapshot
         work = []
         if snapshot.list(NetworkPolicy):  # it may block the Ingress controller or DNS
-            work.append(self._get(Namespace, [GATEWAY.namespace]))
+            work.append(self._get_by_name(Namespace, [GATEWAY.namespace]))
             work.append(self._read_dns_service())
         if snapshot.list(Ingress):  # it may conflict with another, or use an auth Service elsewhere
-            work += (self._list_everywhere(kind) for kind in (Ingress, Service))
+            work += (self._list_everywhere_if_allowed(kind) for kind in (Ingress, Service))
         if snapshot.gateway_objects():
             work += (
-                self._list_everywhere(kind)
+                self._list_everywhere_if_allowed(kind)
                 for kind in gateway_kinds
                 if kind.resource.kind == "Gateway"
             )
@@ -129,7 +131,7 @@ class Reader:
         await run_concurrently(work)
 
     def _relevant_node_names(self) -> set[str]:
-        """Return the nodes that may explain a pod's problem; "" stands for an unscheduled pod."""
+        """Return the node names, which can be _UNSCHEDULED, of the pods that may have a problem."""
         snapshot = self.snapshot
         terminating_pods = (obj for obj in snapshot.terminating() if type(obj) is Pod)
         # A suspect pod is one that is not plainly healthy.
@@ -154,19 +156,19 @@ class Reader:
 
     def require_any(self) -> None:
         """If no namespaced resource could be listed at all, raise the error from listing pods."""
-        if not any(kind in self._read_in for kind in NAMESPACED):
+        if not any(kind in self._namespaces_listed for kind in NAMESPACED):
             raise self._failures[Pod]
 
     def resources(self) -> set[str]:
         """Return the resources that were listed, in at least one namespace."""
-        return {resource_name(kind.resource) for kind in self._read_in}
+        return {resource_name(kind.resource) for kind in self._namespaces_listed}
 
     def gaps(self) -> list[Gap]:
         """Return the resources that were not read, or only in some namespaces."""
         gap_list = []
         for kind, error in self._failures.items():
             gap = Gap.of(resource_name(kind.resource), error)
-            if gap.reason == FORBIDDEN and (names := sorted(self._read_in.get(kind, ()))):
+            if gap.reason == FORBIDDEN and (names := sorted(self._namespaces_listed.get(kind, ()))):
                 name_list = ", ".join(names[:NAMESPACES_SHOWN])
                 if (more := len(names) - NAMESPACES_SHOWN) > 0:
                     name_list += f" and {more} more"
@@ -177,16 +179,17 @@ class Reader:
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         """Add the objects of a kind. `selector` is a field selector."""
         # FIELD_SELECTORS leaves out what no rule needs, namely Events that are not warnings.
-        fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
+        combined_selector = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
         with self._record_failure(kind):
-            response = await self._client.list(kind, namespace, field_selector=fields)
+            response = await self._client.list(kind, namespace, field_selector=combined_selector)
             for item in response.items:
                 self.snapshot.put(item)
-            if not selector:
+            is_complete_list = not selector
+            if is_complete_list:
                 self.snapshot.mark_read(kind, namespace)
-                self._read_in.setdefault(kind, set()).add(namespace)
+                self._namespaces_listed.setdefault(kind, set()).add(namespace)
 
-    async def _list_everywhere(self, kind: type[Any]) -> None:
+    async def _list_everywhere_if_allowed(self, kind: type[Any]) -> None:
         """Add the objects of other namespaces, if the caller may list them."""
         with suppress(errors.Forbidden):
             for item in (await self._client.list(kind)).items:
@@ -194,9 +197,7 @@ class Reader:
             self.snapshot.mark_read(kind)
 
     async def _gateway_kinds(self) -> list[type[Any]]:
-        """Return a class for each Gateway API kind that the cluster serves and the rules
-        examine.
-        """
+        """Return a class for each served Gateway API kind that the rules examine."""
         resources = (resource.resource for resource in await self._client.preferred_resources())
         return [*map(gateway_objects.kind_of, filter(gateway_objects.is_examined, resources))]
 
@@ -213,19 +214,19 @@ class Reader:
         self._secret_gaps += await read_secrets(self._client, self.snapshot, keys)
 
     async def _read_nodes(self, names: set[str]) -> None:
-        """Read the nodes with these names. The name "" comes from an unscheduled pod.
+        """Read the nodes with these names.
 
         Any node may explain an unscheduled pod, so all nodes are then read if there are few. If the
         pod lacks resources, the pods of all namespaces are read too, since they use the resources.
         """
-        if "" in names:
+        if _UNSCHEDULED in names:
             with self._record_failure(Node):
                 if await self._list_nodes_if_few():
-                    unscheduled_pods = self.snapshot.pods_on("")
+                    unscheduled_pods = self.snapshot.pods_on(_UNSCHEDULED)
                     if any(map(lacks_resources, unscheduled_pods)):
-                        await self._list_everywhere(Pod)
+                        await self._list_everywhere_if_allowed(Pod)
                     return
-        await self._get(Node, names - {""})
+        await self._get_by_name(Node, names - {_UNSCHEDULED})
 
     async def _list_nodes_if_few(self) -> bool:
         """List the nodes, but stop after more than GETS_MAX. Return whether all were read."""
@@ -238,7 +239,7 @@ class Reader:
         self.snapshot.mark_read(Node)
         return True
 
-    async def _get(self, kind: type[Any], names: Collection[str]) -> None:
+    async def _get_by_name(self, kind: type[Any], names: Collection[str]) -> None:
         """Read some cluster-scoped objects, if they exist."""
 
         async def get(name: str) -> None:
@@ -262,5 +263,5 @@ class Reader:
             self._failures[kind] = error
 
     def _mark_unreadable_kinds(self) -> None:
-        for kind in self._failures.keys() - self._read_in.keys():
+        for kind in self._failures.keys() - self._namespaces_listed.keys():
             self.snapshot.mark_unreadable(kind)

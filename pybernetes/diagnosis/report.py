@@ -3,7 +3,7 @@
 The steps are:
 
 1. A `Reader` lists the objects into a snapshot.
-2. The controllers' errors and the proxy's routes are added. `Addresses` has the `host:port` of
+2. The controllers' errors and the proxy's listeners are added. `Addresses` has the `host:port` of
    these components.
 3. `Lookups.diagnose` runs the diagnostic rules. If they ask for more objects, it fetches those and
    runs the rules again.
@@ -30,9 +30,10 @@ from .core import diagnose, findings
 from .core.findings import Finding, Ref
 from .core.snapshot import BY_RESOURCE
 from .evidence import Addresses, Gap
-from .lookup import Lookups, get, with_namesakes
+from .lookup import Lookups, with_namesakes
+from .lookup import get as get_object
 from .reading import Reader
-from .webhooks import read_failures
+from .webhooks import read_failures as read_webhook_failures
 
 LINE_CHARS: Final = 100
 NOT_COVERED: Final = (
@@ -74,7 +75,7 @@ async def of_cluster(
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
-    snapshot.webhook_failures = await read_failures(connection.client)
+    snapshot.webhook_failures = await read_webhook_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
     results = await lookups.diagnose(
         lambda: diagnose.everything(snapshot, cluster_clock().now(), namespace)
@@ -87,7 +88,7 @@ async def of_object(
     connection: Connection, addresses: Addresses, resource: Resource, name: str, namespace: str
 ) -> Report:
     """Diagnose one object of any kind. Raises ApiError, also if the caller cannot get it."""
-    tree = await get(connection.client, resource, name, namespace)
+    tree = await get_object(connection.client, resource, name, namespace)
     return await of_objects(connection, addresses, {Ref.to(resource, namespace, name): tree})
 
 
@@ -115,7 +116,7 @@ async def of_objects(
     namespace = max(ref.name if ref.resource == "namespaces" else ref.namespace for ref in objects)
     if namespace:
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, namespace)
-    snapshot.webhook_failures = await read_failures(connection.client)
+    snapshot.webhook_failures = await read_webhook_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
     now = cluster_clock().now()
     results = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
@@ -132,8 +133,8 @@ async def _with_evidence(
 ) -> Report:
     """Build the report, adding logs, and any other namespaces that have a missing object's name."""
     results = await with_namesakes(connection.client, results)
-    results, unread_logs = await evidence.with_logs(connection.rest, results)
-    return Report(results, gaps + unread_logs, sorted(checked))
+    results, log_gaps = await evidence.with_logs(connection.rest, results)
+    return Report(results, gaps + log_gaps, sorted(checked))
 
 
 def no_findings(report: Report, subject: str) -> str:

@@ -6,7 +6,6 @@ from typing import Final
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors, well_known
-from pybernetes.services.proxy.core.routes.references import TlsSecret
 
 from .core.snapshot import SecretContent, Snapshot
 from .evidence import Gap
@@ -30,26 +29,30 @@ async def read_secrets(
         try:
             secret = await client.get(Secret, name, namespace)
             data = {key: base64.b64decode(value) for key, value in secret.data.items()}
-            secrets[namespace, name] = SecretContent(_certificate(secret), data)
+            secrets[namespace, name] = _content_of(secret, data)
         except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
-            # In place of a certificate, a SecretContent can hold the reason why there is none.
-            secrets[namespace, name] = SecretContent(f"Secret {namespace}/{name} does not exist")
+            tls_error = f"Secret {namespace}/{name} does not exist"
+            secrets[namespace, name] = SecretContent(tls_error=tls_error)
         except errors.ApiError as error:
             gaps.add(Gap.of("secrets", error))
             # Permission can differ by Secret, but any other error would probably repeat.
             if not isinstance(error, errors.Forbidden):
                 break
     snapshot.secrets = secrets
-    snapshot.unread_secrets = set(keys) - secrets.keys()
+    snapshot.secrets_not_fetched = set(keys) - secrets.keys()
     return sorted(gaps)
 
 
-def _certificate(secret: Secret) -> TlsSecret | str:
-    """Return a Secret's certificate, or a message that says why it cannot be used for TLS."""
+def _content_of(secret: Secret, data: dict[str, bytes]) -> SecretContent:
+    """Return a Secret's decoded `data` with its certificate, or with why it has none."""
     from pybernetes.services.proxy.routes.certificates import parse_secret
 
     if secret.type != well_known.TLS_SECRET:
         meta = secret.metadata
         name = f"{meta.namespace}/{meta.name}"
-        return f"Secret {name} has type {secret.type}, not {well_known.TLS_SECRET}"
-    return parse_secret(secret)
+        tls_error = f"Secret {name} has type {secret.type}, not {well_known.TLS_SECRET}"
+        return SecretContent(data, tls_error=tls_error)
+    certificate_or_error = parse_secret(secret)
+    if isinstance(certificate_or_error, str):
+        return SecretContent(data, tls_error=certificate_or_error)
+    return SecretContent(data, certificate=certificate_or_error)

@@ -98,4 +98,6 @@ class Cards:
             return Summary(self.of_service(obj, self.backends(obj)), states.of_object(obj).detail)
         if obj is not None:
             return states.of_object(obj)
-        return Summary("warning", "not found") if snapshot.is_absent(ref) else Summary("ok", "")
+        if snapshot.is_known_missing(ref):
+            return Summary("warning", "not found")
+        return Summary("ok", "")

@@ -88,7 +88,7 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
         route_states = {key: state for key, state in route_states.items() if key in matches}
         service_states = {key: state for key, state in service_states.items() if key in matches}
         workload_states = {key: state for key, state in workload_states.items() if key in matches}
-    shown_workloads = _choose_cards(workload_states, links={}, card_indexes={})
+    shown_workloads = _choose_cards(workload_states, links={}, target_positions={})
     shown_services = _choose_cards(service_states, service_workloads, shown_workloads)
     shown_routes = _choose_cards(route_states, route_services, shown_services)
     pods_per_workload = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
@@ -142,31 +142,30 @@ def _search(
 
 
 def _choose_cards(
-    states: Mapping[Key, State], links: Links, card_indexes: Mapping[Key, int]
+    state_by_key: Mapping[Key, State], links: Links, target_positions: Mapping[Key, int]
 ) -> dict[Key, int]:
     """Choose the cards to show of one kind, and return the position of each.
 
-    Unhealthy objects are preferred, then those that link to an already chosen card in
-    `card_indexes`.
+    Unhealthy objects are preferred, then those that link to a card that is already chosen.
     """
 
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
-        rank = RANK[states[key]]
-        is_linked = key in links and any(target in card_indexes for target in links[key])
+        rank = RANK[state_by_key[key]]
+        is_linked = key in links and any(target in target_positions for target in links[key])
         is_healthy = rank > RANK["warning"]  # the worst state has the lowest rank
         return is_healthy, not is_linked, rank, key
 
-    top_keys = heapq.nsmallest(CARDS_MAX, states, key=priority)
+    top_keys = heapq.nsmallest(CARDS_MAX, state_by_key, key=priority)
     return {key: index for index, key in enumerate(sorted(top_keys))}
 
 
-def _link_field(keys: list[Key], card_indexes: Mapping[Key, int]) -> Json:
+def _link_field(keys: list[Key], target_positions: Mapping[Key, int]) -> Json:
     """Return a card's `to` field: the positions of those of its targets that are shown."""
-    return {"to": sorted(card_indexes[key] for key in keys if key in card_indexes)}
+    return {"to": sorted(target_positions[key] for key in keys if key in target_positions)}
 
 
 def _workload_card(cards: Cards, workload: Workload, limit: int) -> Json:
-    """Return a workload's card with at most `limit` pods. A batch is a group of alike pods."""
+    """Return a workload's card with at most `limit` pods. A batch has pods of one state."""
     batches = list(workload.batches())
     pods: list[Json] = [
         {
@@ -208,16 +207,17 @@ def _sample_pods(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]
 
     The batches of ok pods share the remaining places in proportion to their sizes.
     """
+    places_left = limit
     ok_pods_left = sum(len(batch.pods) for batch in batches if batch.state == "ok")
 
     def priority(batch: Batch) -> tuple[bool, int, bool]:
         return batch.state == "ok", RANK[batch.state], batch.is_outdated
 
     for batch in sorted(batches, key=priority):
-        count = min(limit, len(batch.pods))
+        count = min(places_left, len(batch.pods))
         if batch.state == "ok":
-            count = min(count, round(limit * len(batch.pods) / ok_pods_left))
+            count = min(count, round(places_left * len(batch.pods) / ok_pods_left))
             ok_pods_left -= len(batch.pods)
-        limit -= count
+        places_left -= count
         for pod in islice(batch.pods.values(), count):
             yield batch, pod

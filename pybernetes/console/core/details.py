@@ -78,7 +78,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
     tree = obj or {}
     meta = tree.get("metadata") or {}
     is_cordoned = kind.name == "nodes" and tree.get("spec", {}).get("unschedulable")
-    inapplicable = "cordon" if is_cordoned else "uncordon"
+    inapplicable_action = "cordon" if is_cordoned else "uncordon"
     return {
         "resource": kind.name,
         "kind": kind.resource.kind,
@@ -92,7 +92,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         "annotations": meta.get("annotations") or {},
         "conditions": list(_conditions(tree.get("status"))),
         "yaml": yaml_values.dump(obj, sort_keys=True, for_editing=True) if obj else "",
-        "actions": [action for action in allowed if obj and action != inapplicable],
+        "actions": [action for action in allowed if obj and action != inapplicable_action],
         "replicas": None,
         "containers": containers.describe(obj) if obj and kind.name == "pods" else [],
         # Whether the object is one for which CPU and memory metrics can be queried.

@@ -20,8 +20,8 @@ from pybernetes.machinery.errors import BadRequest, Conflict
 from pybernetes.machinery.resource import Json
 
 _SERVER_METADATA = ("managedFields", "resourceVersion", "generation", "creationTimestamp", "uid")
-_IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
-_ITEM_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
+_IDENTITY_FIELDS = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
+_MERGE_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
 """Candidate merge keys; the first that is unique among a list's items is used."""
 _MISSING: Any = object()
 """Stands for a field that is absent, as opposed to one that is null."""
@@ -40,7 +40,7 @@ def check(original: Json, edited: Json, current: Json, *, with_status: bool = Fa
     Raises BadRequest if the edit changes the object's identity, and Conflict if the object was
     recreated meanwhile.
     """
-    for path in _IDENTITY:
+    for path in _IDENTITY_FIELDS:
         old_value = _field_at(current, path)
         new_value = _field_at(edited, path)
         if new_value != old_value:
@@ -48,12 +48,13 @@ def check(original: Json, edited: Json, current: Json, *, with_status: bool = Fa
     if _field_at(original, "metadata.uid") not in (None, _field_at(current, "metadata.uid")):
         raise Conflict("the object was deleted and created again while you edited it")
     ignored = [] if with_status else ["status"]
-    return [
-        f"{path} is set by the server; your value is ignored"
-        for path in (*ignored, *(f"metadata.{key}" for key in _SERVER_METADATA))
-        if _field_at(edited, path)
-        not in (None, _field_at(original, path), _field_at(current, path))
-    ]
+    ignored += [f"metadata.{key}" for key in _SERVER_METADATA]
+    warnings = []
+    for path in ignored:
+        unedited_values = (None, _field_at(original, path), _field_at(current, path))
+        if _field_at(edited, path) not in unedited_values:
+            warnings.append(f"{path} is set by the server; your value is ignored")
+    return warnings
 
 
 def patch(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> Json:
@@ -64,7 +65,7 @@ def patch(original: Json, edited: Json, current: Json, *, with_status: bool = Fa
     base = _editable_fields(original, with_status)
     local = _editable_fields(edited, with_status)
     remote = _editable_fields(current, with_status)
-    changes = _merge_patch(remote, _merge(base, local, remote, path=""))
+    changes = _compute_merge_patch(remote, _merge_three_way(base, local, remote, path=""))
     version = current["metadata"]["resourceVersion"]
     return {**changes, "metadata": {**changes.get("metadata", {}), "resourceVersion": version}}
 
@@ -73,7 +74,8 @@ def diff(before: Json, after: Json, *, with_status: bool = False) -> list[str]:
     """Return the lines of a unified diff, without its file names."""
     old = _dump(_editable_fields(before, with_status)).split("\n")[:-1]
     new = _dump(_editable_fields(after, with_status)).split("\n")[:-1]
-    return list(difflib.unified_diff(old, new, lineterm=""))[2:]
+    lines = list(difflib.unified_diff(old, new, lineterm=""))
+    return lines[2:]  # without the "---" and "+++" lines
 
 
 def _dump(tree: Json) -> str:
@@ -100,18 +102,18 @@ def _are_equal(value: Any, other: Any) -> bool:
     return orjson.dumps(value, option=option) == orjson.dumps(other, option=option)
 
 
-def _merge_patch(old: Json, new: Json) -> Json:
+def _compute_merge_patch(old: Json, new: Json) -> Json:
     """Return the JSON merge patch that turns `old` into `new`."""
     changes: Json = {key: None for key in old if key not in new}
     for key, value in new.items():
         before = old.get(key, _MISSING)
         if not _are_equal(before, value):
             is_nested = isinstance(before, dict) and isinstance(value, dict)
-            changes[key] = _merge_patch(before, value) if is_nested else value
+            changes[key] = _compute_merge_patch(before, value) if is_nested else value
     return changes
 
 
-def _merge(base: Any, local: Any, remote: Any, path: str) -> Any:
+def _merge_three_way(base: Any, local: Any, remote: Any, path: str) -> Any:
     """Merge one value, which may be _MISSING on any side. Raises Conflict, naming `path`."""
     if _are_equal(base, local) or _are_equal(local, remote):
         return remote
@@ -123,7 +125,7 @@ def _merge(base: Any, local: Any, remote: Any, path: str) -> Any:
     if all(isinstance(side, dict) for side in sides):
         return dict(_merge_members(base, local, remote, lambda key: f"{path}.{key}"))
     if all(isinstance(side, list) for side in sides):
-        for key in _ITEM_KEYS:
+        for key in _MERGE_KEYS:
             is_unique = all(len(_by_key(side, key)) == len(side) for side in sides)
             if is_unique:
                 return _merge_items(
@@ -137,7 +139,7 @@ def _merge_members(
 ) -> Iterator[tuple[str, Any]]:
     """Yield the merged entries of a map. `path_of` returns the path of a key, for errors."""
     for key in {**local, **remote}:
-        merged = _merge(
+        merged = _merge_three_way(
             base.get(key, _MISSING),
             local.get(key, _MISSING),
             remote.get(key, _MISSING),

@@ -30,12 +30,12 @@ class Model:
         self.workloads = Workloads()
         self.nodes = Nodes()
         self.routes: dict[Key, Route] = {}
-        self._pod_states: dict[str, Counter[State]] = {}
+        self._pod_counts: dict[str, Counter[State]] = {}
         """The number of pods in each state, by namespace; "" has the totals."""
-        self._resources = {
+        self._resource_by_group_and_kind = {
             (kind.resource.group, kind.resource.kind): kind.resource for kind in KINDS
         }
-        self._readable: dict[type[Any], set[str]] = {}
+        self._readable_namespaces: dict[type[Any], set[str]] = {}
 
     def apply(self, old: Any, new: Any) -> bool:
         """Apply a change as an informer reports it. Return whether a view can be affected."""
@@ -61,22 +61,26 @@ class Model:
 
     def set_readable(self, kind: type[Any], namespaces: Iterable[str]) -> None:
         """Record the namespaces in which a kind has been listed; the empty one means all."""
-        self._readable[kind] = set(namespaces)
+        self._readable_namespaces[kind] = set(namespaces)
         # Marking the kind as unreadable first clears the namespaces that were recorded before.
         self.snapshot.mark_unreadable(kind)
-        for namespace in self._readable[kind]:
+        for namespace in self._readable_namespaces[kind]:
             self.snapshot.mark_read(kind, namespace)
 
     def forget_kind(self, kind: type[Any]) -> None:
         """Record that a kind is no longer served."""
-        self._readable.pop(kind, None)
+        self._readable_namespaces.pop(kind, None)
         # Clear the kind's readable namespaces, but do not leave it listed as unreadable.
         self.snapshot.mark_unreadable(kind)
-        self.snapshot.unreadable.discard(resource_name(kind.resource))
+        self.snapshot.unreadable_resources.discard(resource_name(kind.resource))
 
     def unreadable(self, namespace: str) -> list[str]:
         """Return the resources that could not be listed for a view of this namespace."""
-        missing = (kind for kind in self._readable if not self.snapshot.has_read(kind, namespace))
+        missing = (
+            kind
+            for kind in self._readable_namespaces
+            if not self.snapshot.has_read(kind, namespace)
+        )
         return sorted(resource_name(kind.resource) for kind in missing)
 
     def scope(self, selected: str, own_namespace: str) -> str:
@@ -90,19 +94,19 @@ class Model:
 
     def pod_states(self, namespace: str) -> Mapping[State, int]:
         """Return how many pods have each state, in one namespace or in all."""
-        return self._pod_states.get(namespace, {})
+        return self._pod_counts.get(namespace, {})
 
     def add_resources(self, resources: Iterable[Resource]) -> bool:
         """Add resources to the table in which `ref` looks up kinds. Return whether it changed."""
-        before = self._resources
-        self._resources = before | {
+        before = self._resource_by_group_and_kind
+        self._resource_by_group_and_kind = before | {
             (resource.group, resource.kind): resource for resource in resources
         }
-        return self._resources != before
+        return self._resource_by_group_and_kind != before
 
     def ref(self, key: Key) -> Ref:
         """Return the reference by which the page opens an object."""
-        resource = self._resources.get((key.group, key.kind))
+        resource = self._resource_by_group_and_kind.get((key.group, key.kind))
         if resource is not None:
             return Ref.to(resource, key.namespace, key.name)
         name = f"{key.kind.lower()}.{key.group}".rstrip(".")  # as kubectl accepts it
@@ -116,12 +120,12 @@ class Model:
         for pod, state, delta in changes:
             self.nodes.count_pod(pod, state, delta)
             for namespace in ("", pod.metadata.namespace):
-                counts = self._pod_states.get(namespace)
+                counts = self._pod_counts.get(namespace)
                 if counts is None:
-                    counts = self._pod_states[namespace] = Counter()
+                    counts = self._pod_counts[namespace] = Counter()
                 counts[state] += delta
                 if delta < 0 and not counts.total():
-                    del self._pod_states[namespace]
+                    del self._pod_counts[namespace]
         # For an added or deleted pod there is only one change, so these two are the same.
         _, old_state, _ = changes[0]
         _, new_state, _ = changes[-1]

@@ -1,6 +1,7 @@
 """The nodes on the web console's map, with totals of their pods that each event updates in O(1)."""
 
 from collections import Counter
+from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Node, Pod, PodSpec
 from pybernetes.machinery import quantity
@@ -31,20 +32,25 @@ class _PodTotals:
 _NO_PODS = _PodTotals()
 
 
+class _NodeInfo(NamedTuple):
+    state: State
+    allocatable_cpu_millis: int
+    allocatable_memory_bytes: int
+
+
 class Nodes:
     """A row for each node. Rows are rebuilt on demand, and only those that have changed."""
 
     def __init__(self) -> None:
         self.states: Counter[State] = Counter()
         """How many nodes are in each state."""
-        self._nodes: dict[str, tuple[State, int, int]] = {}
-        """Each node's state and allocatable CPU and memory."""
+        self._nodes: dict[str, _NodeInfo] = {}
         self._totals: dict[str, _PodTotals] = {}
         """The totals by node name. Pods may arrive before their node."""
         self._rows: dict[str, Row] = {}
         """The cached rows by node name. A change drops a row, and `rows` builds it again."""
-        self._order: list[str] | None = None
-        """The sorted node names; None if they must be sorted again."""
+        self._sorted_names: list[str] | None = None
+        """None if the names must be sorted again."""
         # The argument and the result of the last computation in `_requests`.
         self._last_spec = PodSpec()
         self._last_requests = 0, 0
@@ -52,7 +58,7 @@ class Nodes:
     def apply(self, old: Node | None, new: Node | None) -> None:
         """Apply a change of a node."""
         if old is not None:
-            old_state, _, _ = self._nodes.pop(old.metadata.name)
+            old_state = self._nodes.pop(old.metadata.name).state
             self.states[old_state] -= 1
             self._rows.pop(old.metadata.name, None)
         if new is not None:
@@ -60,10 +66,12 @@ class Nodes:
             allocatable = new.status.allocatable
             cpu = allocatable.get("cpu", 0)
             memory = allocatable.get("memory", 0)
-            self._nodes[new.metadata.name] = state, quantity.milli(cpu), quantity.value(memory)
+            self._nodes[new.metadata.name] = _NodeInfo(
+                state, quantity.milli(cpu), quantity.value(memory)
+            )
             self.states[state] += 1
         if old is None or new is None:
-            self._order = None
+            self._sorted_names = None
 
     def count_pod(self, pod: Pod, state: State, step: int) -> None:
         """Add a pod to its node's totals, or with a `step` of -1 subtract it."""
@@ -85,16 +93,16 @@ class Nodes:
 
     def rows(self) -> list[Row]:
         """Return all nodes, in natural order of their names."""
-        if self._order is None:
-            self._order = sorted(self._nodes, key=natural_key)
-        return [self._rows.get(name) or self._build_row(name) for name in self._order]
+        if self._sorted_names is None:
+            self._sorted_names = sorted(self._nodes, key=natural_key)
+        return [self._rows.get(name) or self._build_row(name) for name in self._sorted_names]
 
     def _build_row(self, name: str) -> Row:
-        state, cpu_max, memory_max = self._nodes[name]
+        node = self._nodes[name]
         totals = self._totals.get(name, _NO_PODS)
-        cpu_percent = _percent(totals.cpu_millis, cpu_max)
-        memory_percent = _percent(totals.memory_bytes, memory_max)
-        row = name, state, totals.pods, totals.unhealthy, cpu_percent, memory_percent
+        cpu_percent = _percent(totals.cpu_millis, node.allocatable_cpu_millis)
+        memory_percent = _percent(totals.memory_bytes, node.allocatable_memory_bytes)
+        row = name, node.state, totals.pods, totals.unhealthy, cpu_percent, memory_percent
         self._rows[name] = row
         return row
 
@@ -104,11 +112,12 @@ class Nodes:
         The last result is cached, since consecutive pods usually share their containers.
         """
         last = self._last_spec
-        if not (
+        has_same_requests = (
             spec.containers is last.containers
             and spec.init_containers == last.init_containers
             and (spec.resources, spec.overhead) == (last.resources, last.overhead)
-        ):
+        )
+        if not has_same_requests:
             requested = pod_resources.requested(spec)
             self._last_spec = spec
             self._last_requests = requested.get("cpu", 0), requested.get("memory", 0)

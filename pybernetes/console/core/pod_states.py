@@ -20,8 +20,7 @@ RANK: Final = {name: index for index, name in enumerate(WORST_FIRST)}
 STARTUP_SKEW: Final = timedelta(seconds=1)
 """Timestamps are in whole seconds, so those of one pod start can differ by this much."""
 
-_STARTING: Final = frozenset({"", "ContainerCreating", "PodInitializing"})
-"""The waiting reasons of a container that is starting normally."""
+_NORMAL_WAITING_REASONS: Final = frozenset({"", "ContainerCreating", "PodInitializing"})
 
 
 def state(pod: Pod) -> State:
@@ -38,7 +37,9 @@ def state(pod: Pod) -> State:
     for container in containers:
         waiting = container.state.waiting
         terminated = container.state.terminated
-        if (waiting and waiting.reason not in _STARTING) or (terminated and terminated.exit_code):
+        if (waiting and waiting.reason not in _NORMAL_WAITING_REASONS) or (
+            terminated and terminated.exit_code
+        ):
             return "error"
     scheduled = _condition(pod, "PodScheduled")
     is_unschedulable = scheduled is not None and scheduled.reason == "Unschedulable"
@@ -89,9 +90,9 @@ def _was_ready(pod: Pod, ready: PodCondition | None) -> bool:
         return not pod.spec.readiness_gates  # the node lifecycle controller marked it not ready
     # Ready must have turned False after every container's start. In a pod that was never ready, it
     # has been False since before they started.
-    before = ready.last_transition_time - STARTUP_SKEW
+    unready_since = ready.last_transition_time - STARTUP_SKEW
     running = [container.state.running for container in containers]
-    return all(run and run.started_at and run.started_at < before for run in running)
+    return all(run and run.started_at and run.started_at < unready_since for run in running)
 
 
 def _init_status(pod: Pod) -> str:
@@ -121,7 +122,7 @@ def _exit_reason(terminated: ContainerStateTerminated) -> str:
 def _container_status(pod: Pod, reason: str) -> str:
     """Return the reason of the first container that does not run, or else `reason`."""
     is_any_ready = False
-    error = ""
+    failure_reason = ""
     # The order is reversed, so that the first container's reason is assigned last and wins.
     for container in reversed(pod.status.container_statuses):
         waiting = container.state.waiting
@@ -130,7 +131,8 @@ def _container_status(pod: Pod, reason: str) -> str:
             reason = waiting.reason
         elif terminated is not None:
             reason = _exit_reason(terminated)
-            error = reason if terminated.exit_code else error
+            if terminated.exit_code:
+                failure_reason = reason
         elif container.ready and container.state.running is not None:
             is_any_ready = True
     if reason != "Completed":
@@ -138,6 +140,6 @@ def _container_status(pod: Pod, reason: str) -> str:
     # One container has completed, but another may still run or may have failed.
     if is_any_ready and _is_true(pod, "Ready"):
         return "Running"
-    if error:
-        return error
+    if failure_reason:
+        return failure_reason
     return "NotReady" if is_any_ready else reason

@@ -50,8 +50,8 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
     owned = sorted(_owned_objects(model, obj), key=lambda key: (key.kind, natural_key(key.name)))
     related = [
         *_owners(model, obj),
-        *_users(model, ref, obj),
-        *_used_objects(model, object_key, obj),
+        *_referrers(model, ref, obj),
+        *_referenced_objects(model, object_key, obj),
         *owned,
     ]
     keys = [key for key in dict.fromkeys(related) if key.name and key != object_key]
@@ -93,46 +93,56 @@ def _owned_objects(model: Model, obj: Any) -> Iterator[Key]:
     )
 
 
-def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
+def _referrers(model: Model, ref: Ref, obj: Any) -> list[Key]:
     """Return the objects that refer to this one, or select it.
 
     `references.of(x)` yields the keys of the objects that x names, such as the Secrets of a pod.
     """
     snapshot = model.snapshot
     object_key = key_of(ref)
-    full_name = (ref.namespace, ref.name)
-    user_keys: list[Key] = []
+    namespace_and_name = (ref.namespace, ref.name)
+    referrer_keys: list[Key] = []
     if isinstance(obj, (Pod, *WORKLOADS)):
         pod_labels = _pod_labels(obj)
-        user_keys += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
+        referrer_keys += map(Key.of, snapshot.services_selecting(ref.namespace, pod_labels))
         policies = snapshot.list(NetworkPolicy, ref.namespace)
-        user_keys += (
-            Key.of(policy) for policy in policies if _selector(policy).matches(pod_labels)
+        referrer_keys += (
+            Key.of(policy) for policy in policies if _pod_selector_of(policy).matches(pod_labels)
         )
     if ref.resource == "services":
-        user_keys += (key for key, route in model.routes.items() if full_name in route.services)
+        referrer_keys += (
+            key for key, route in model.routes.items() if namespace_and_name in route.services
+        )
     if ref.resource == GATEWAYS:
-        user_keys += (key for key, route in model.routes.items() if full_name in route.gateways)
+        referrer_keys += (
+            key for key, route in model.routes.items() if namespace_and_name in route.gateways
+        )
     if ref.resource in _USED_BY_PODS:
         for workload in model.workloads.roots(ref.namespace):
             if workload.key.kind == "Pod" and ref.resource == "persistentvolumeclaims":
                 continue  # the pods of a PVC are listed separately
             if object_key in references.of(_object_with_pod_spec(workload)):
-                user_keys.append(workload.key)
+                referrer_keys.append(workload.key)
     for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
-        user_keys += (
+        referrer_keys += (
             Key.of(item)
             for item in snapshot.list(kind, ref.namespace)
             if object_key in references.of(item)
         )
-    return sorted(user_keys, key=lambda key: (key.kind, key))
+    return sorted(referrer_keys, key=lambda key: (key.kind, key))
 
 
-def _used_objects(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
+def _referenced_objects(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
     """Yield the objects that this one refers to, selects or contains, other than pods."""
     if (route := model.routes.get(object_key)) is not None:
-        yield from (Key(name, ns, "Gateway", GROUP) for ns, name in sorted(route.gateways))
-        yield from (Key(name, ns, "Service", "") for ns, name in sorted(route.services))
+        yield from (
+            Key(name, namespace, kind="Gateway", group=GROUP)
+            for namespace, name in sorted(route.gateways)
+        )
+        yield from (
+            Key(name, namespace, kind="Service", group="")
+            for namespace, name in sorted(route.services)
+        )
     if obj is None:
         return
     yield from references.of(obj)
@@ -149,7 +159,7 @@ def _used_objects(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
         selected = model.workloads.selected_by(object_key.namespace, obj.spec.selector)
         workloads = (workload for workload in selected if workload.key.kind != "Pod")
     elif isinstance(obj, NetworkPolicy):
-        selector = _selector(obj)
+        selector = _pod_selector_of(obj)
         roots = model.workloads.roots(object_key.namespace)
         workloads = (
             root for root in roots if selector.matches(_pod_labels(_object_with_pod_spec(root)))
@@ -168,7 +178,7 @@ def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key
         batches = list(workload.batches())
         ranked = [(RANK[batch.state], name) for batch in batches for name in batch.pods]
         names = [name for _, name in heapq.nsmallest(limit, ranked)]
-        return [Key(name, ref.namespace, "Pod", "") for name in names], len(ranked)
+        return [Key(name, ref.namespace, kind="Pod", group="") for name in names], len(ranked)
     pods: Iterable[Any] = () if obj is None else snapshot.owned_by(obj)
     if ref.resource == "nodes":
         pods = snapshot.pods_on(ref.name)
@@ -176,18 +186,20 @@ def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key
         pods = snapshot.pods_using(ref.namespace, ref.name)
     elif isinstance(obj, Service):
         pods = snapshot.selected_by(ref.namespace, obj.spec.selector)
-    # Suspect pods are those that may have a problem. They sort first.
     suspect_ids = set(map(id, snapshot.suspect_pods()))
-    sort_keys = [
-        (id(pod) not in suspect_ids, pod.metadata.name, pod.metadata.namespace)
-        for pod in pods
-        if isinstance(pod, Pod)
+    sort_keys = []
+    for pod in pods:
+        if isinstance(pod, Pod):
+            is_healthy = id(pod) not in suspect_ids
+            sort_keys.append((is_healthy, pod.metadata.name, pod.metadata.namespace))
+    sample = [
+        Key(name, namespace, kind="Pod", group="")
+        for _, name, namespace in heapq.nsmallest(limit, sort_keys)
     ]
-    sample = [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, sort_keys)]
     return sample, len(sort_keys)
 
 
-def _selector(policy: NetworkPolicy) -> labels.Selector:
+def _pod_selector_of(policy: NetworkPolicy) -> labels.Selector:
     return labels.from_label_selector(policy.spec.pod_selector)
 
 

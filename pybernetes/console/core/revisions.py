@@ -10,19 +10,22 @@ from pybernetes.machinery.errors import BadRequest, Conflict, NotFound
 from pybernetes.machinery.resource import Json, Resource
 
 _REPLICA_SETS = Resource("apps", "v1", "ReplicaSet", "replicasets", namespaced=True)
-_REVISIONS = Resource("apps", "v1", "ControllerRevision", "controllerrevisions", namespaced=True)
+_CONTROLLER_REVISIONS = Resource(
+    "apps", "v1", "ControllerRevision", "controllerrevisions", namespaced=True
+)
 HISTORY = {
     "deployments.apps": _REPLICA_SETS,
-    "statefulsets.apps": _REVISIONS,
-    "daemonsets.apps": _REVISIONS,
+    "statefulsets.apps": _CONTROLLER_REVISIONS,
+    "daemonsets.apps": _CONTROLLER_REVISIONS,
 }
 """The workload resources that support rollouts, and the resources that store their revisions."""
 
 JSON_PATCH = "application/json-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
+_PREVIOUS = 0
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
-_NOT_ROLLED_BACK = (
+_KEPT_ANNOTATIONS = (
     well_known.LAST_APPLIED,
     "deprecated.deployment.rollback.to",
     well_known.REVISION,
@@ -48,7 +51,7 @@ def history_of(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
 
 def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
     """Return a workload's history as `Revision`s of static/protocol.d.ts."""
-    matching = (number for number in history if _is_current(workload, history[number]))
+    matching = (number for number in history if _has_current_template(workload, history[number]))
     current = next(matching, max(history, default=None))  # the newest, if no template matches
     return [
         {
@@ -70,19 +73,21 @@ def rollback(
 ) -> tuple[str, Json | list[Json]]:
     """Return the content type and the body of the patch that rolls back to revision `number`.
 
-    0 means the previous revision, which is the second in `history`. Raises ApiError.
+    0 means the previous revision. Raises ApiError.
     """
     _require_unpaused(workload, "roll back")
-    if not number and len(history) < 2:
-        raise NotFound("there is no earlier revision")
-    revision = history.get(number or list(history)[1])
+    if number == _PREVIOUS:
+        if len(history) < 2:
+            raise NotFound("there is no earlier revision")
+        _newest, number, *_ = history
+    revision = history.get(number)
     if revision is None:
         raise NotFound(f"revision {number} is not in the history")
     if _is_controller_revision(revision):  # it holds the patch itself
         return STRATEGIC_PATCH, revision["data"]
     annotations = {
-        **{k: v for k, v in _annotations(workload).items() if k in _NOT_ROLLED_BACK},
-        **{k: v for k, v in _annotations(revision).items() if k not in _NOT_ROLLED_BACK},
+        **{k: v for k, v in _annotations(workload).items() if k in _KEPT_ANNOTATIONS},
+        **{k: v for k, v in _annotations(revision).items() if k not in _KEPT_ANNOTATIONS},
     }
     return JSON_PATCH, [
         {"op": "replace", "path": "/spec/template", "value": _template(revision)},
@@ -124,5 +129,5 @@ def _template(revision: Json) -> Json:
     return template
 
 
-def _is_current(workload: Json, revision: Json) -> bool:
+def _has_current_template(workload: Json, revision: Json) -> bool:
     return bool(_template(revision) == workload["spec"]["template"])

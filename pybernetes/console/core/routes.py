@@ -39,7 +39,7 @@ def of(obj: Ingress | GatewayObject) -> Route:
     return Route(
         obj,
         Summary("error" if is_refused else "ok", _format_hosts(hosts)),
-        frozenset(gateway_objects.services_of(obj)),
+        frozenset(gateway_objects.backend_services_of(obj)),
         frozenset(gateway_objects.gateways_of(obj)),
     )
 

@@ -54,12 +54,7 @@ class Row(Struct, frozen=True, gc=False):
     cells: tuple[str, ...]
     text: str
     """The searchable text, in lower case."""
-    order: str
-    """The default sort key. It has four parts, which are joined by NUL.
-
-    The first two are the `natural_key` of the namespace and of the name. The other two, the plain
-    namespace and name, break ties. One string compares faster than a tuple.
-    """
+    sort_key: str
     subject: tuple[str, str, str, str] | None = None
     """For an Event, the group, kind, namespace and name of the object that it is about."""
 
@@ -71,13 +66,11 @@ class _Metadata(Struct, rename="camel", gc=False):
     labels: dict[str, str] | None = None
 
 
-class _Partial(Struct, gc=False):
-    """An object of which only the metadata is decoded."""
-
+class _MetadataOnly(Struct, gc=False):
     metadata: _Metadata
 
 
-_PARTIAL = msgspec.json.Decoder(_Partial)
+_METADATA_DECODER = msgspec.json.Decoder(_MetadataOnly)
 
 
 def natural_key(text: str) -> str:
@@ -87,6 +80,16 @@ def natural_key(text: str) -> str:
     # leading "0" makes it still compare as a digit against other text.
     parts[1::2] = [f"0{chr(len(digits))}{digits}" for digits in parts[1::2]]
     return "".join(parts)
+
+
+def _default_sort_key(namespace: str, name: str) -> str:
+    """Return a key that sorts by namespace and then by name, both in natural order.
+
+    The plain namespace and name break ties. The parts are joined by NUL, because one string
+    compares faster than a tuple.
+    """
+    natural = natural_key(f"{namespace}\0{name}")
+    return f"{natural}\0{namespace}\0{name}"
 
 
 @memoized
@@ -122,17 +125,17 @@ class Rows:
 
     def __init__(self, resource: str = "") -> None:
         self._lists_events = resource in EVENTS
-        self._wide = _WIDE_COLUMNS.get(resource, ())
+        self._wide_column_names = _WIDE_COLUMNS.get(resource, ())
         self.include = "Object" if self._lists_events else "Metadata"
         """The `includeObject` parameter with which the watch must request the Table."""
         self.note = ""
         """Why the CPU and memory columns are empty."""
         self._usage_columns = _USAGE_COLUMNS if resource in usage.LISTED else ()
-        self._usage: Mapping[Key, tuple[str, str]] = {}
-        self._columns: list[tuple[int, Column]] = []
+        self._usage_cells: Mapping[Key, tuple[str, str]] = {}
+        self._shown_columns: list[tuple[int, Column]] = []
         """The shown columns, each with its index in the API's Table."""
         self._rows: dict[Key, Row] = {}
-        self._orders: dict[str, Any] = {}
+        self._sorted_rows_by_column: dict[str, Any] = {}
         """A sorted list of all rows for each sort column, the least recently used first."""
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
@@ -140,16 +143,16 @@ class Rows:
         visible_columns = [
             (index, column)
             for index, column in enumerate(columns)
-            if is_shown(column) and (not column.priority or column.name in self._wide)
+            if is_shown(column) and (not column.priority or column.name in self._wide_column_names)
         ]
-        if visible_columns != self._columns:
-            self._columns = visible_columns
+        if visible_columns != self._shown_columns:
+            self._shown_columns = visible_columns
             self._rows = {}
-            self._orders = {}
+            self._sorted_rows_by_column = {}
 
     def put(self, row: TableRow) -> Key:
         """Add or replace a row; return its key."""
-        meta = _PARTIAL.decode(row.object).metadata
+        meta = _METADATA_DECODER.decode(row.object).metadata
         key = (meta.namespace, meta.name)
         created = meta.creation_timestamp or ""
         event_subject = None
@@ -157,36 +160,48 @@ class Rows:
             event = msgspec.json.decode(row.object)
             created = last_seen(event)
             event_subject = subject(event)
-        cells = tuple([shown_cell(row.cells[index], column) for index, column in self._columns])
+        cells = tuple(
+            [shown_cell(row.cells[index], column) for index, column in self._shown_columns]
+        )
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
         old = self._rows.get(key)
-        order = old.order if old else "\0".join((natural_key("\0".join(key)), *key))
+        sort_key = old.sort_key if old else _default_sort_key(*key)
         if self._usage_columns:
-            cells += self._usage.get(key, _NO_USAGE)
-        self._replace(key, Row(*key, created, cells, text, order, event_subject))
+            cells += self._usage_cells.get(key, _NO_USAGE)
+        new = Row(
+            namespace=meta.namespace,
+            name=meta.name,
+            created=created,
+            cells=cells,
+            text=text,
+            sort_key=sort_key,
+            subject=event_subject,
+        )
+        self._replace(key, new)
         return key
 
     def set_usage(self, cells: Mapping[Key, tuple[str, str]]) -> None:
         """Set the CPU and memory of all rows."""
-        changed = {key for key, _ in cells.items() ^ self._usage.items()}  # also added or removed
-        self._usage = cells
+        differences = cells.items() ^ self._usage_cells.items()  # also added or removed keys
+        changed = {key for key, _ in differences}
+        self._usage_cells = cells
         for key in changed & self._rows.keys():
             row = self._rows[key]
-            new_cells = row.cells[: len(self._columns)] + cells.get(key, _NO_USAGE)
+            new_cells = row.cells[: len(self._shown_columns)] + cells.get(key, _NO_USAGE)
             self._replace(key, msgspec.structs.replace(row, cells=new_cells))
 
     def _replace(self, key: Key, new: Row) -> None:
         if new != self._rows.get(key):
             self.remove(key)
             self._rows[key] = new
-            for sorted_rows in self._orders.values():
+            for sorted_rows in self._sorted_rows_by_column.values():
                 sorted_rows.add(new)
 
     def remove(self, key: Key) -> None:
         """Remove a row, if present."""
         if (old := self._rows.pop(key, None)) is not None:
-            for sorted_rows in self._orders.values():
+            for sorted_rows in self._sorted_rows_by_column.values():
                 sorted_rows.remove(old)
 
     def keys(self) -> set[Key]:
@@ -203,7 +218,7 @@ class Rows:
         sort = params.sort or default_sort
         ordered = self._sorted(sort) if self._rows else ()
         # Age is sorted by timestamp, and the smallest age is the latest one, so its order flips.
-        is_reversed = params.descending != (sort == "Age")
+        is_reversed = not params.descending if sort == "Age" else params.descending
         rows: Iterable[Row] = reversed(ordered) if is_reversed else ordered
         matched = len(ordered)
         for word in dict.fromkeys(params.search.lower().split()):
@@ -220,32 +235,33 @@ class Rows:
         }
 
     def _all_columns(self) -> list[Column]:
-        return [*(column for _, column in self._columns), *self._usage_columns]
+        return [*(column for _, column in self._shown_columns), *self._usage_columns]
 
     def _sorted(self, sort: str) -> Any:
         """Return the rows sorted by a column, and keep that order up to date from now on."""
-        sorted_rows = self._orders.pop(sort, None)
+        sorted_rows = self._sorted_rows_by_column.pop(sort, None)
         if sorted_rows is None:
-            sorted_rows = SortedKeyList(self._rows.values(), key=self._sort_key(sort))
-        if len(self._orders) >= ORDERS_MAX:
-            del self._orders[next(iter(self._orders))]
-        self._orders[sort] = sorted_rows
+            sorted_rows = SortedKeyList(self._rows.values(), key=self._key_function(sort))
+        if len(self._sorted_rows_by_column) >= ORDERS_MAX:
+            least_recently_used = next(iter(self._sorted_rows_by_column))
+            del self._sorted_rows_by_column[least_recently_used]
+        self._sorted_rows_by_column[sort] = sorted_rows
         return sorted_rows
 
-    def _sort_key(self, sort: str) -> Callable[[Row], Any]:
+    def _key_function(self, sort: str) -> Callable[[Row], Any]:
         if sort in ("", "Namespace"):
-            return attrgetter("order")
+            return attrgetter("sort_key")
         if sort == "Name":
-            return lambda row: row.order.partition("\0")[2]  # without the leading namespace
+            return lambda row: row.sort_key.partition("\0")[2]  # without the leading namespace
         if sort == "Age":
-            return attrgetter("created", "order")
+            return attrgetter("created", "sort_key")
         for index, column in enumerate(self._all_columns()):
             if column.name == sort and column in self._usage_columns:
                 # A row without metrics sorts below zero.
-                return lambda row: (*cell_key(row.cells[index] or "-1", False), row.order)
+                return lambda row: (*cell_key(row.cells[index] or "-1", False), row.sort_key)
             if column.name == sort:
                 is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")
-                return lambda row: (*cell_key(row.cells[index], is_duration), row.order)
+                return lambda row: (*cell_key(row.cells[index], is_duration), row.sort_key)
         raise BadRequest(f'cannot sort by "{sort}": there is no such column')
 
 

@@ -16,13 +16,13 @@ from .pod_states import State
 
 PORTS_SHOWN: Final = 3
 
-_PHASES: Final[Mapping[str, State]] = {
+_STATE_BY_VOLUME_PHASE: Final[Mapping[str, State]] = {
     "Pending": "busy",
     "Released": "idle",
     "Lost": "error",
     "Failed": "error",
 }
-"""The state for each phase of a PV or PVC. All other phases are ok."""
+"""All other phases of a PV or PVC are ok."""
 _NODE_PROBLEMS: Final = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable")
 
 PodCounts = Mapping[State, int]
@@ -47,7 +47,7 @@ def of_object(obj: Any) -> Summary:
     if isinstance(obj, Service):
         return Summary("ok", obj.spec.external_name or _format_ports(obj))
     if isinstance(obj, PersistentVolumeClaim | PersistentVolume):
-        return Summary(_PHASES.get(obj.status.phase, "ok"), obj.status.phase)
+        return Summary(_STATE_BY_VOLUME_PHASE.get(obj.status.phase, "ok"), obj.status.phase)
     if isinstance(obj, HorizontalPodAutoscaler):
         return Summary("ok", f"{obj.spec.min_replicas} to {obj.spec.max_replicas} replicas")
     return Summary("ok", "")

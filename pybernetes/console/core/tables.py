@@ -56,23 +56,23 @@ class _Event(Struct):
     object: Raw
 
 
-_TABLE = msgspec.json.Decoder(Table)
-_LIST = msgspec.json.Decoder(_List)
-_EVENT = msgspec.json.Decoder(_Event)
+_TABLE_DECODER = msgspec.json.Decoder(Table)
+_LIST_DECODER = msgspec.json.Decoder(_List)
+_EVENT_DECODER = msgspec.json.Decoder(_Event)
 
 
 def parse(body: bytes | Raw, *, is_list: bool) -> Table:
     """Return a response as a Table."""
-    table = _TABLE.decode(body)
+    table = _TABLE_DECODER.decode(body)
     if table.kind != "Table":
-        objects = (_LIST.decode(body).items or ()) if is_list else (Raw(bytes(body)),)
+        objects = (_LIST_DECODER.decode(body).items or ()) if is_list else (Raw(bytes(body)),)
         table.rows = [TableRow(obj) for obj in objects]
     return table
 
 
 def parse_event(line: bytes) -> tuple[str, Table]:
     """Return a watch event's type and object. Raises the ApiError of an ERROR event."""
-    event = _EVENT.decode(line)
+    event = _EVENT_DECODER.decode(line)
     if event.type == "ERROR":
         raise from_status(msgspec.json.decode(event.object))
     return event.type, parse(event.object, is_list=False)
@@ -142,7 +142,5 @@ class Objects:
         return set(self.objects)
 
     def only(self) -> Json | None:
-        """Return the one object, for a store whose watch selects a single name; None if it is
-        absent.
-        """
+        """Return the object of a store that selects a single name; None if it is absent."""
         return next(iter(self.objects.values()), None)

@@ -24,8 +24,8 @@ from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.services.proxy.core.routes import addresses
 
 URLS_MAX: Final = 10
-_PORTS: Final = {"http": 80, "https": 443}
-_HOST: Final = re.compile(r"[a-z0-9.-]+")
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_LITERAL_HOST: Final = re.compile(r"[a-z0-9.-]+")
 _LITERAL_PATH: Final = re.compile(r"/[\w.~/-]*", re.ASCII)
 
 
@@ -59,7 +59,9 @@ def _of_ingress(snapshot: Snapshot, ingress: Ingress) -> Iterator[str]:
         has_tls = any(not tls.hosts or names & set(tls.hosts) for tls in ingress.spec.tls)
         scheme = "https" if has_tls else "http"
         for entry in rule.http.paths:
-            yield from _url(scheme, rule.host or address, _PORTS[scheme], entry.path, service)
+            yield from _url(
+                scheme, rule.host or address, _DEFAULT_PORTS[scheme], entry.path, service
+            )
 
 
 def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
@@ -79,10 +81,10 @@ def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
             port = listener.get("port")
             # A parentRef without a sectionName attaches the route to every listener.
             is_attached = None in sections or listener.get("name") in sections
-            if is_attached and scheme in _PORTS and isinstance(port, int):
+            if is_attached and scheme in _DEFAULT_PORTS and isinstance(port, int):
                 builtin_host = "localhost" if service else ""
-                default = listener.get("hostname") or builtin_host
-                for host in list_in(route.spec, "hostnames") or [default]:
+                default_host = listener.get("hostname") or builtin_host
+                for host in list_in(route.spec, "hostnames") or [default_host]:
                     yield from _url(scheme, str(host), port, path, service)
 
 
@@ -93,6 +95,6 @@ def _url(scheme: str, host: str, port: int, path: str, service: Service | None) 
     """
     if host.split(".")[-1] == "localhost":
         port = addresses.localhost_ports(service).get(port, port)
-    if _HOST.fullmatch(host):
-        authority = host if port == _PORTS[scheme] else f"{host}:{port}"
+    if _LITERAL_HOST.fullmatch(host):
+        authority = host if port == _DEFAULT_PORTS[scheme] else f"{host}:{port}"
         yield f"{scheme}://{authority}{path if _LITERAL_PATH.fullmatch(path) else '/'}"

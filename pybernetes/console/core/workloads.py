@@ -19,10 +19,9 @@ from . import states
 from .pod_states import State
 from .states import Summary
 
-# A DaemonSet has its template's generation in this annotation. The next two are pod labels.
-DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
-POD_GENERATION: Final = "pod-template-generation"
-POD_REVISION: Final = "controller-revision-hash"
+DAEMON_SET_GENERATION_ANNOTATION: Final = "deprecated.daemonset.template.generation"
+POD_GENERATION_LABEL: Final = "pod-template-generation"
+POD_REVISION_LABEL: Final = "controller-revision-hash"
 REVISION_DIGITS_MAX: Final = 19
 """A ReplicaSet's revision is an int64. A longer annotation is ignored."""
 
@@ -95,14 +94,15 @@ class Workload:
 
     def batches(self) -> Iterator[Batch]:
         """Yield its pods and those of its children."""
-        current = _current_revision(self.obj)
+        current = _up_to_date_pod_revision(self.obj)
         for (state, revision), pods in self.pods.items():
             is_outdated = bool(current) and revision != current
             yield Batch(state, is_outdated, pods)
-        newest = max(map(_deployment_revision, self.children.values()), default=0)
+        newest = max(map(_replica_set_revision, self.children.values()), default=0)
         for child in self.children.values():
             for (state, _), pods in child.pods.items():
-                is_outdated = 0 < _deployment_revision(child) < newest
+                child_revision = _replica_set_revision(child)
+                is_outdated = child_revision > 0 and child_revision < newest
                 yield Batch(state, is_outdated, pods)
 
     def _summarize(self) -> Summary:
@@ -114,27 +114,27 @@ class Workload:
             return states.of_workload(self.obj, self.counts())
         if self.obj.spec.suspend:
             return Summary("idle", "Suspended")
-        last = max(self.children.values(), key=_creation_order, default=None)
-        return Summary(last.summary().state if last else "idle", self.obj.spec.schedule)
+        last_job = max(self.children.values(), key=_creation_order, default=None)
+        return Summary(last_job.summary().state if last_job else "idle", self.obj.spec.schedule)
 
 
 class Workloads:
     """All workloads, indexed by pod label."""
 
     def __init__(self) -> None:
-        self._all: dict[Key, Workload] = {}
-        self._labelled: dict[tuple[str, str, str], Counter[Workload]] = {}
+        self._by_key: dict[Key, Workload] = {}
+        self._by_label: dict[tuple[str, str, str], Counter[Workload]] = {}
         """By namespace, label and value: how many pods and templates of each workload have it."""
 
     def get(self, key: Key) -> Workload | None:
         """Return one workload, which may have a parent."""
-        return self._all.get(key)
+        return self._by_key.get(key)
 
     def roots(self, namespace: str) -> list[Workload]:
         """Return the workloads without a parent, of one namespace or of all."""
         return [
             workload
-            for workload in self._all.values()
+            for workload in self._by_key.values()
             if workload.parent is None and (not namespace or workload.key.namespace == namespace)
         ]
 
@@ -142,7 +142,7 @@ class Workloads:
         """Return the roots whose pods or templates have all these labels."""
         # For each label, the workloads that have it. They are intersected, starting from the
         # smallest group.
-        groups = [self._labelled.get((namespace, *pair), ()) for pair in selector.items()]
+        groups = [self._by_label.get((namespace, *pair), ()) for pair in selector.items()]
         return {
             workload.parent or workload
             for workload in min(groups, key=len, default=())
@@ -151,19 +151,19 @@ class Workloads:
 
     def add_pod(self, pod: Pod, state: State) -> None:
         """Add a new pod."""
-        workload = self._get_or_create(_owner_of_pod(pod))
-        workload.pods.setdefault((state, _revision(pod)), {})[pod.metadata.name] = pod
-        self._count_labels(workload, pod.metadata.labels, 1)
+        workload = self._get_or_create(_workload_key_of(pod))
+        workload.pods.setdefault((state, _pod_revision(pod)), {})[pod.metadata.name] = pod
+        self._count_labels(workload, pod.metadata.labels, step=1)
         workload.invalidate()
 
     def remove_pod(self, pod: Pod, state: State) -> None:
         """Remove a pod, exactly as it was added."""
-        workload = self._all[_owner_of_pod(pod)]
-        batch = state, _revision(pod)
-        del workload.pods[batch][pod.metadata.name]
-        if not workload.pods[batch]:
-            del workload.pods[batch]
-        self._count_labels(workload, pod.metadata.labels, -1)
+        workload = self._by_key[_workload_key_of(pod)]
+        batch_key = state, _pod_revision(pod)
+        del workload.pods[batch_key][pod.metadata.name]
+        if not workload.pods[batch_key]:
+            del workload.pods[batch_key]
+        self._count_labels(workload, pod.metadata.labels, step=-1)
         self._invalidate_and_prune(workload)
 
     def replace_pod(self, old: Pod, new: Pod, state: State) -> bool:
@@ -172,17 +172,17 @@ class Workloads:
         If its labels or its owner changed, do nothing and return False. The caller must then remove
         the old pod and add the new one.
         """
-        owner = _owner_of_pod(old)
-        if old.metadata.labels != new.metadata.labels or owner != _owner_of_pod(new):
+        owner = _workload_key_of(old)
+        if old.metadata.labels != new.metadata.labels or owner != _workload_key_of(new):
             return False
-        self._all[owner].pods[state, _revision(new)][new.metadata.name] = new
-        self._all[owner].invalidate()
+        self._by_key[owner].pods[state, _pod_revision(new)][new.metadata.name] = new
+        self._by_key[owner].invalidate()
         return True
 
     def apply(self, old: Any, new: Any) -> None:
         """Apply a change of a Deployment, Job or other workload. Either side can be None."""
         workload = self._get_or_create(Key.of(new or old))
-        self._count_labels(workload, _template_labels(workload), -1)
+        self._count_labels(workload, _template_labels(workload), step=-1)
         if (parent := workload.parent) is not None:
             del parent.children[workload.key]
             workload.parent = None
@@ -191,36 +191,36 @@ class Workloads:
         if new is not None and (owner := _parent_of(new)) is not None:
             workload.parent = self._get_or_create(owner)
             workload.parent.children[workload.key] = workload
-        self._count_labels(workload, _template_labels(workload), 1)
+        self._count_labels(workload, _template_labels(workload), step=1)
         self._invalidate_and_prune(workload)
 
     def _get_or_create(self, key: Key) -> Workload:
-        workload = self._all.get(key)
+        workload = self._by_key.get(key)
         if workload is None:
-            workload = self._all[key] = Workload(key)
+            workload = self._by_key[key] = Workload(key)
         return workload
 
     def _invalidate_and_prune(self, workload: Workload) -> None:
         """Invalidate a workload's summary, and forget the workload if nothing is left of it."""
         workload.invalidate()
         if workload.obj is None and not workload.pods and not workload.children:
-            del self._all[workload.key]
+            del self._by_key[workload.key]
 
     def _count_labels(self, workload: Workload, labels: Mapping[str, str], step: int) -> None:
         """Add labels to the index or, with a `step` of -1, remove them."""
         for key, value in labels.items():
             label = workload.key.namespace, key, value
-            counts = self._labelled.get(label)
+            counts = self._by_label.get(label)
             if counts is None:
-                counts = self._labelled[label] = Counter()
+                counts = self._by_label[label] = Counter()
             counts[workload] += step
             if not counts[workload]:
                 del counts[workload]
                 if not counts:
-                    del self._labelled[label]
+                    del self._by_label[label]
 
 
-def _owner(obj: Any) -> Key | None:
+def _controller_key(obj: Any) -> Key | None:
     owner = controller_reference(obj)
     if owner is None:
         return None
@@ -228,9 +228,9 @@ def _owner(obj: Any) -> Key | None:
     return Key(owner.name, obj.metadata.namespace, owner.kind, group)
 
 
-def _owner_of_pod(pod: Pod) -> Key:
+def _workload_key_of(pod: Pod) -> Key:
     """Return a pod's workload. A bare pod is its own, as is one that a Node or a Pod owns."""
-    owner = _owner(pod)
+    owner = _controller_key(pod)
     if owner is None or (not owner.group and owner.kind in ("Node", "Pod")):
         return Key.of(pod)
     return owner
@@ -238,14 +238,14 @@ def _owner_of_pod(pod: Pod) -> Key:
 
 def _parent_of(obj: Any) -> Key | None:
     """Return the workload that shows this one's pods. A parent never has a parent itself."""
-    owner = _owner(obj)
+    owner = _controller_key(obj)
     if owner is None:
         return None
     if obj.resource.kind == "Job":
         return owner if (owner.kind, owner.group) == ("CronJob", "batch") else None
     is_custom_resource = "." in owner.group
-    is_parent = is_custom_resource or (owner.kind, owner.group) == ("Deployment", "apps")
-    return owner if obj.resource.kind == "ReplicaSet" and is_parent else None
+    can_be_parent = is_custom_resource or (owner.kind, owner.group) == ("Deployment", "apps")
+    return owner if obj.resource.kind == "ReplicaSet" and can_be_parent else None
 
 
 def _template_labels(workload: Workload) -> Mapping[str, str]:
@@ -255,24 +255,26 @@ def _template_labels(workload: Workload) -> Mapping[str, str]:
     return template_of(workload.obj).metadata.labels
 
 
-def _revision(pod: Pod) -> str:
+def _pod_revision(pod: Pod) -> str:
     """Return the template revision of a DaemonSet's or StatefulSet's pod; "" for other pods."""
     labels = pod.metadata.labels
-    return labels.get(POD_GENERATION) or labels.get(POD_REVISION, "")
+    return labels.get(POD_GENERATION_LABEL) or labels.get(POD_REVISION_LABEL, "")
 
 
-def _current_revision(obj: Any) -> str:
-    """Return the `_revision` of pods that are up to date; empty if no pod is outdated."""
+def _up_to_date_pod_revision(obj: Any) -> str:
+    """Return the `_pod_revision` of pods that are up to date; empty if no pod is outdated."""
     if isinstance(obj, StatefulSet):
         return obj.status.update_revision
     if isinstance(obj, DaemonSet):
         # After a rollback, pods of an earlier generation are up to date.
         is_updated = obj.status.updated_number_scheduled >= obj.status.desired_number_scheduled
-        return "" if is_updated else obj.metadata.annotations.get(DAEMON_SET_GENERATION, "")
+        return (
+            "" if is_updated else obj.metadata.annotations.get(DAEMON_SET_GENERATION_ANNOTATION, "")
+        )
     return ""
 
 
-def _deployment_revision(child: Workload) -> int:
+def _replica_set_revision(child: Workload) -> int:
     """Return the revision of a Deployment's ReplicaSet; 0 for any other child."""
     if child.parent is None or child.parent.key.kind != Deployment.resource.kind:
         return 0

@@ -19,16 +19,18 @@ from .findings import Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry
 from .steps import Steps
 
-_CLAIM: Final = re.compile(r"^Create Claim |failed to create PVC ")
+_PVC_CREATION: Final = re.compile(r"^Create Claim |failed to create PVC ")
 _QUOTA: Final = re.compile(r"(?P<outcome>exceeded|failed) quota: (?P<name>[^\s,:]+)")
-_DENIAL: Final = re.compile(r'admission webhook "(?P<name>[^"]+)" denied the request')
-_UNREACHABLE: Final = re.compile(r'failed calling webhook "(?P<name>[^"]+)"')
+_WEBHOOK_DENIAL: Final = re.compile(r'admission webhook "(?P<name>[^"]+)" denied the request')
+_WEBHOOK_UNREACHABLE: Final = re.compile(r'failed calling webhook "(?P<name>[^"]+)"')
 _POLICY: Final = re.compile(r"ValidatingAdmissionPolicy '(?P<name>[^']+)'")
 _POD_SECURITY: Final = re.compile(r'violates PodSecurity "(?P<level>[^"]+)"')
-_ACCOUNT: Final = re.compile(r"error looking up service account [^/]+/(?P<name>[^\s:]+)")
-_PRIORITY: Final = re.compile(r"no PriorityClass with name (?P<name>\S+) was found")
+_MISSING_SERVICE_ACCOUNT: Final = re.compile(
+    r"error looking up service account [^/]+/(?P<name>[^\s:]+)"
+)
+_MISSING_PRIORITY_CLASS: Final = re.compile(r"no PriorityClass with name (?P<name>\S+) was found")
 _LIMIT_RANGE: Final = re.compile(r"usage per (?:Container|Pod|PersistentVolumeClaim) is")
-_WEBHOOKS: Final = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
+_WEBHOOK_RESOURCES: Final = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
 
 
 def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
@@ -37,9 +39,9 @@ def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: dateti
     owner = inquiry.top_owner(workload)
     namespace = workload.metadata.namespace
 
-    def change(advice: str) -> Steps:
+    def fix_steps(advice: str) -> Steps:
         """Return the steps by which the user corrects the workload's template."""
-        if _CLAIM.search(message) and ref.kind == "StatefulSet":
+        if _PVC_CREATION.search(message) and ref.kind == "StatefulSet":
             return changes.recreate(workload, "Correct volumeClaimTemplates")
         return changes.edit_pod_spec(inquiry, workload, advice)
 
@@ -54,50 +56,50 @@ def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: dateti
             report_after=since + APPLY_GRACE,  # a missing object may be applied in a moment
         )
 
-    if match := _DENIAL.search(message):
+    if match := _WEBHOOK_DENIAL.search(message):
         summary = f'Admission webhook "{match["name"]}" denies the pods of {owner.title}.'
-        next_steps = change("Change the pod template to satisfy the webhook")
+        next_steps = fix_steps("Change the pod template to satisfy the webhook")
         return cause("WebhookDenied", summary, next_steps)
-    if match := _UNREACHABLE.search(message):
+    if match := _WEBHOOK_UNREACHABLE.search(message):
         summary = webhooks.summary_for(match["name"])
         advice = "Repair the webhook's server, which its configuration names"
-        next_steps = steps.kubectl_get(advice, "", _WEBHOOKS)
+        next_steps = steps.kubectl_get(advice, "", _WEBHOOK_RESOURCES)
         # The summary names the webhook, so all workloads that it blocks merge into one cause.
         return cause("WebhookUnreachable", summary, next_steps)._replace(merges_by_summary=True)
     if match := _POLICY.search(message):
         root = Ref.to(ValidatingAdmissionPolicy.resource, "", match["name"])
         summary = f"{root.title} denies the pods of {owner.title}."
-        next_steps = change("Change the pod template to satisfy the policy")
+        next_steps = fix_steps("Change the pod template to satisfy the policy")
         return cause("PolicyDenied", summary, next_steps, root)
     if match := _QUOTA.search(message):
         root = Ref.to(ResourceQuota.resource, namespace, match["name"])
         if match["outcome"] == "failed":
             summary = f"{root.title} requires resource requests or limits that are not set."
-            next_steps = change("Set the missing requests or limits in the pod template")
+            next_steps = fix_steps("Set the missing requests or limits in the pod template")
             return cause("QuotaRequiresResources", summary, next_steps, root)
         next_steps = steps.kubectl("Request fewer resources, or raise the quota", "edit", root)
         return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', next_steps, root)
     if match := _POD_SECURITY.search(message):
-        next_steps = change(
+        next_steps = fix_steps(
             "Correct the pods' securityContext, unless the namespace's level is wrong"
         )
         summary = f'The pods of {owner.title} violate PodSecurity "{match["level"]}".'
         return cause("PodSecurityDenied", summary, next_steps)
-    if match := _ACCOUNT.search(message):
+    if match := _MISSING_SERVICE_ACCOUNT.search(message):
         root = Ref.to(ServiceAccount.resource, namespace, match["name"])
         summary = f'ServiceAccount "{root.name}" does not exist.'
         advice = "Correct serviceAccountName, or create the ServiceAccount"
         next_steps = steps.kubectl_create(advice, namespace, "serviceaccount", root.name)
         return cause("ServiceAccountNotFound", summary, next_steps, root)
-    if match := _PRIORITY.search(message):
+    if match := _MISSING_PRIORITY_CLASS.search(message):
         root = Ref.to(PriorityClass.resource, "", match["name"])
         summary = f'PriorityClass "{root.name}" does not exist.'
-        next_steps = steps.advise("Create the PriorityClass") + change("Correct priorityClassName")
+        next_steps = steps.advise("Create the PriorityClass")
+        next_steps += fix_steps("Correct priorityClassName")
         return cause("PriorityClassNotFound", summary, next_steps, root)
     if _LIMIT_RANGE.search(message):
-        next_steps = change("Set requests and limits within the allowed range")
-        return cause(
-            "LimitRangeDenied", f"A LimitRange denies the pods of {owner.title}.", next_steps
-        )
+        next_steps = fix_steps("Set requests and limits within the allowed range")
+        summary = f"A LimitRange denies the pods of {owner.title}."
+        return cause("LimitRangeDenied", summary, next_steps)
     summary = f"The API server rejects the objects that {owner.title} tries to create."
-    return cause("FailedCreate", summary, change("Correct the template"))
+    return cause("FailedCreate", summary, fix_steps("Correct the template"))

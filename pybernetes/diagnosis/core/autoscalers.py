@@ -49,9 +49,8 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     workload = inquiry.snapshot.find(target) if target else None
     missing_request = _missing_request(inquiry, hpa, workload) if workload else None
     able_to_scale = find_condition(hpa, "AbleToScale")
-    active = find_condition(hpa, "ScalingActive")
-    # `is_absent` confirms that the target does not exist, rather than that it was not read.
-    if target and workload is None and inquiry.snapshot.is_absent(target):
+    scaling_active = find_condition(hpa, "ScalingActive")
+    if target and workload is None and inquiry.snapshot.is_known_missing(target):
         summary = f"{target.title}, the target of an HPA, does not exist."
         advice = f"Create the {target.kind}, or correct scaleTargetRef"
         next_steps = steps.kubectl(advice, "edit", ref)
@@ -94,30 +93,34 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
                 next_steps=next_steps,
                 report_after=report_after,
             )
-    elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
-        yield _explain_missing_metrics(hpa, active, is_target_known=workload is not None)
+    elif (
+        scaling_active is not None
+        and scaling_active.status == "False"
+        and scaling_active.reason != "ScalingDisabled"
+    ):
+        yield _explain_missing_metrics(hpa, scaling_active, is_target_known=workload is not None)
 
 
 def _explain_missing_metrics(
-    hpa: HorizontalPodAutoscaler, active: Any, *, is_target_known: bool
+    hpa: HorizontalPodAutoscaler, scaling_active: Any, *, is_target_known: bool
 ) -> Cause:
-    """Return the cause for an HPA whose ScalingActive condition, `active`, is False."""
+    """Return the cause for an HPA whose ScalingActive condition is False."""
     ref = Ref.of(hpa)
-    is_resource_metric = active.reason.endswith("ResourceMetric")
+    is_resource_metric = scaling_active.reason.endswith("ResourceMetric")
     # A missing request does not resolve itself, so it does not get METRICS_GRACE. If the target is
     # in the snapshot, the caller has checked its requests. Otherwise, the only evidence is the
     # condition's message, which is worded as in Kubernetes.
-    lacks_request = not is_target_known and "missing request" in active.message
+    lacks_request = not is_target_known and "missing request" in scaling_active.message
     grace = METRICS_GRACE if is_resource_metric and not lacks_request else CONTROLLER_GRACE
     advice = "Check the HPA's metrics and the API that serves them"
     return Cause(
-        reason=active.reason,
+        reason=scaling_active.reason,
         summary=f'HPA "{ref.name}" cannot read its metrics.',
         chain=(ref,),
-        evidence=[active.message],
+        evidence=[scaling_active.message],
         next_steps=steps.kubectl(advice, "describe", ref),
         severity=WARNING,
-        report_after=last_transition(active) + grace,
+        report_after=last_transition(scaling_active) + grace,
         fallback_for=target_of(hpa) if is_resource_metric else None,
     )
 

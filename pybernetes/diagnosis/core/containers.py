@@ -4,7 +4,7 @@ pods.py calls `check` for each container. start_errors.py explains a container t
 all, and probes.py one that runs. An `Inquiry` has the snapshot of the cluster and the current time.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. A
-`ContainerRun` is a container with its pod and status, and `end` is its latest termination. The
+`ContainerRun` is a container with its pod and status. The
 "tracer" emulates containers on hosts that forbid user namespaces, and its limits can fail them.
 """
 
@@ -38,18 +38,20 @@ LOOP_RUN_MAX: Final = timedelta(minutes=10)
 SIGNAL_EXIT_CODE: Final = 128
 """A process that a signal has killed exits with this code plus the signal's number."""
 
-_START_REASONS: Final = ("StartError", "ContainerCannotRun")
-_EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
+_START_ERROR_REASONS: Final = ("StartError", "ContainerCannotRun")
+_EXIT_CODE_MEANINGS: Final = {126: "the command is not executable", 127: "a command was not found"}
 _EXEC_FAILURE_CODES: Final = (1, 126, 128, 255)
 """How runtimes and shells report a program that the kernel cannot run."""
-_SIGNALS: Final = {SIGNAL_EXIT_CODE + number: f"signal {number.name}" for number in signal.Signals}
+_SIGNAL_BY_EXIT_CODE: Final = {
+    SIGNAL_EXIT_CODE + number: f"signal {number.name}" for number in signal.Signals
+}
 
 
 def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     """Return the problem of one container of an unfinished pod; None if it has none."""
     status = run.status
     waiting = status.state.waiting
-    end = status.state.terminated
+    termination = status.state.terminated
     # If the host forbids something that the container needs, the waiting message says so.
     restriction = host_restrictions.parse_waiting(waiting.message) if waiting else None
     if waiting and restriction:
@@ -66,34 +68,37 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
         )
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
         return start_errors.explain(inquiry, run, waiting.reason, waiting.message)
-    if end is not None and end.exit_code == 0 and run.restart_policy != "Always":
+    has_succeeded = termination is not None and termination.exit_code == 0
+    if has_succeeded and run.restart_policy != "Always":
         return None
-    if end is not None and _will_not_restart(run):
+    if termination is not None and _will_not_restart(run):
         # For a few seconds (APPLY_GRACE) after the exit, the failure is shown only on request.
-        return explain_exit(inquiry, run, end)._replace(
-            report_after=clamp_time(end.finished_at) + APPLY_GRACE
+        return explain_exit(inquiry, run, termination)._replace(
+            report_after=clamp_time(termination.finished_at) + APPLY_GRACE
         )
-    end = end or status.last_state.terminated
-    if end is not None and not _has_recovered(inquiry, run, end):
-        if conflict := shared_ports.check(inquiry, run, end):
+    termination = termination or status.last_state.terminated
+    if termination is not None and not _has_recovered(inquiry, run, termination):
+        if conflict := shared_ports.check(inquiry, run, termination):
             return conflict
-        is_reported_at_once = end.reason in ("OOMKilled", *_START_REASONS)
+        is_reported_at_once = termination.reason in ("OOMKilled", *_START_ERROR_REASONS)
         if (
             is_reported_at_once
-            or _is_crash_looping(inquiry, run, end)
-            or probes.check_killed(inquiry, run, end)
+            or _is_crash_looping(inquiry, run, termination)
+            or probes.check_killed(inquiry, run, termination)
         ):
-            return explain_exit(inquiry, run, end)
+            return explain_exit(inquiry, run, termination)
     return probes.check(inquiry, run)
 
 
-def explain_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> Cause:
+def explain_exit(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
+) -> Cause:
     """Return why a container terminated, and say so if its image is for another architecture."""
-    cause = _cause_of_exit(inquiry, run, end)
+    cause = _cause_of_exit(inquiry, run, termination)
     mismatch = run_events.find_message(
-        inquiry, run.pod, run.container.name, end.started_at, "ImageArchitectureMismatch"
+        inquiry, run.pod, run.container.name, termination.started_at, "ImageArchitectureMismatch"
     )
-    if mismatch is None or end.exit_code not in _EXEC_FAILURE_CODES:
+    if mismatch is None or termination.exit_code not in _EXEC_FAILURE_CODES:
         return cause
     advice = "Use an image for the node's architecture, or build it on such a machine"
     return cause._replace(
@@ -101,16 +106,18 @@ def explain_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTermina
     )
 
 
-def _cause_of_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> Cause:
+def _cause_of_exit(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
+) -> Cause:
     """Return why a container terminated: a start error, an OOM kill, a probe, or its own exit."""
     pod = run.pod
     container = run.container
     status = run.status
-    if end.reason in _START_REASONS:
-        return start_errors.explain(inquiry, run, "RunContainerError", end.message)
+    if termination.reason in _START_ERROR_REASONS:
+        return start_errors.explain(inquiry, run, "RunContainerError", termination.message)
     ref = Ref.of(pod)
     is_running = status.state.running is not None
-    traced_because = tracer.why_traced(inquiry, pod, container.name, end.started_at)
+    traced_because = tracer.why_traced(inquiry, pod, container.name, termination.started_at)
     log = LogRequest(
         ref.namespace,
         ref.name,
@@ -120,37 +127,39 @@ def _cause_of_exit(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTermi
         has_host_network=pod.spec.host_network,
     )
     count = status.restart_count
-    restarts = [f"It has restarted {pluralize(count, 'time')}."] if count else []
-    if end.reason == "OOMKilled":
-        return _out_of_memory(inquiry, run)._replace(evidence=restarts, log=log)
-    if probe_failure := probes.check_killed(inquiry, run, end):
-        return probe_failure._replace(evidence=[*probe_failure.evidence, *restarts], log=log)
-    return _cause_of_exit_code(inquiry, run, end, restarts, log)
+    restart_evidence = [f"It has restarted {pluralize(count, 'time')}."] if count else []
+    if termination.reason == "OOMKilled":
+        return _out_of_memory(inquiry, run)._replace(evidence=restart_evidence, log=log)
+    if probe_failure := probes.check_killed(inquiry, run, termination):
+        return probe_failure._replace(
+            evidence=[*probe_failure.evidence, *restart_evidence], log=log
+        )
+    return _cause_of_exit_code(inquiry, run, termination, restart_evidence, log)
 
 
 def _cause_of_exit_code(
     inquiry: Inquiry,
     run: ContainerRun,
-    end: ContainerStateTerminated,
-    restarts: list[str],
+    termination: ContainerStateTerminated,
+    restart_evidence: list[str],
     log: LogRequest,
 ) -> Cause:
-    """Explain an exit by its code and message. `restarts` is the evidence about earlier exits."""
+    """Explain an exit by its code and message."""
     pod = run.pod
     container = run.container
     ref = Ref.of(pod)
-    code = end.exit_code
-    meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
+    code = termination.exit_code
+    meaning = _EXIT_CODE_MEANINGS.get(code) or _SIGNAL_BY_EXIT_CODE.get(code)
     exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
-    message = strip_escapes(end.message).strip()  # it may be the end of the log
-    evidence = list(restarts)
+    message = strip_escapes(termination.message).strip()  # it may be the end of the log
+    evidence = list(restart_evidence)
     if message:
         evidence.append(f"Termination message: {message}")
     flags = ["-c", container.name]
     if log.previous:
         flags.append("--previous")
     next_steps = steps.kubectl("Look for the error in the container's log", "logs", ref, *flags)
-    tracer_limit = tracer.reported_limit(inquiry, pod, container.name, end.started_at)
+    tracer_limit = tracer.reported_limit(inquiry, pod, container.name, termination.started_at)
     if code and tracer_limit:
         evidence.append(f"{tracer_limit.text}, because {tracer_limit.restriction.cause}.")
         next_steps = tracer.steps_to_avoid_tracer(tracer_limit.restriction)
@@ -209,22 +218,26 @@ def _will_not_restart(run: ContainerRun) -> bool:
     return never_restarts or run.pod.status.phase == "Failed"
 
 
-def _has_recovered(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> bool:
+def _has_recovered(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
+) -> bool:
     """Return whether a container has been running for clearly longer than its previous run."""
     if (running := run.status.state.running) is None:
         return False
-    duration = probes.run_duration(end)
+    duration = probes.run_duration(termination)
     needed = min(duration * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
     return inquiry.now >= clamp_time(running.started_at) + needed
 
 
-def _is_crash_looping(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> bool:
+def _is_crash_looping(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
+) -> bool:
     """Return whether a container that has exited before is in a crash loop."""
     state = run.status.state
     restarts = run.status.restart_count
     if state.waiting is not None:
         return state.waiting.reason == "CrashLoopBackOff"
-    if probes.run_duration(end) >= LOOP_RUN_MAX:
+    if probes.run_duration(termination) >= LOOP_RUN_MAX:
         return False
     if state.terminated is not None:
         return restarts > 0

@@ -31,7 +31,7 @@ from .snapshot import BY_RESOURCE, Lookup, metadata_of
 TERMINATION_GRACE: Final = timedelta(minutes=1)
 """How long to wait for pods to stop, and for a node to confirm that after a pod's grace period."""
 CRDS: Final = "customresourcedefinitions.apiextensions.k8s.io"
-_DEPENDENCY_FINALIZERS: Final = {
+_AWAITED_BY_FINALIZER: Final = {
     "customresourcecleanup.apiextensions.k8s.io": "its objects are deleted",
     "orphan": "its dependents are orphaned",
     "foregroundDeletion": "its dependents are deleted",
@@ -39,7 +39,7 @@ _DEPENDENCY_FINALIZERS: Final = {
     well_known.PVC_FINALIZER: "no pod uses it",
 }
 """Kubernetes' own finalizers, each with what it waits for. They must not be removed by hand."""
-_REMAINING: Final = re.compile(r"(\S+?)\.? has \d+ resource instances")
+_REMAINING_RESOURCE: Final = re.compile(r"(\S+?)\.? has \d+ resource instances")
 """Finds the resources in Kubernetes' message for the NamespaceContentRemaining condition.
 
 For example, it finds "pods" in "pods. has 2 resource instances".
@@ -93,20 +93,20 @@ def check_untyped(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         yield cause._replace(evidence=evidence)
 
 
-def _check_remaining_objects(inquiry: Inquiry, ref: Ref, resource: Ref) -> Iterator[Cause]:
+def _check_remaining_objects(inquiry: Inquiry, waiter: Ref, resource: Ref) -> Iterator[Cause]:
     """Yield the first stuck finalizer on an object of `resource`.
 
-    `ref` is the CRD or the Namespace whose deletion waits for that object.
+    `waiter` is the CRD or the Namespace whose deletion waits for that object.
     """
     objects = inquiry.snapshot.look_up(Lookup(resource, metadata_only=True))
     metadata = {object_ref: metadata_of(objects[object_ref]) for object_ref in sorted(objects)}
     terminating = [object_ref for object_ref, meta in metadata.items() if meta.deletion_timestamp]
     for object_ref in terminating:
         for cause in _check_finalizers(inquiry, object_ref, metadata[object_ref]):
-            if cause.fallback_for is None:  # a StuckFinalizer; the other causes are fallbacks
+            if cause.reason == "StuckFinalizer":
                 names = abbreviate(map(str, terminating))
-                evidence = [f"{ref.title} remains until these are gone: {names}."]
-                yield cause._replace(evidence=evidence).affecting(ref)
+                evidence = [f"{waiter.title} remains until these are gone: {names}."]
+                yield cause._replace(evidence=evidence).affecting(waiter)
                 return
 
 
@@ -115,12 +115,12 @@ def _check_finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[
     since = clamp_time(meta.deletion_timestamp)
     obj = inquiry.snapshot.find(ref)
     subject = inquiry.pod_title(obj) if isinstance(obj, Pod) else ref.title
-    stuck = [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
-    awaited = [_DEPENDENCY_FINALIZERS[name] for name in meta.finalizers if name not in stuck]
+    stuck = [name for name in meta.finalizers if name not in _AWAITED_BY_FINALIZER]
+    awaited = [_AWAITED_BY_FINALIZER[name] for name in meta.finalizers if name not in stuck]
     # While a PV waits for the deletion of its PVC, its other finalizers stay too. They are not
     # stuck.
-    is_protected = ref.kind == "PersistentVolume" and bool(awaited)
-    if stuck and not is_protected:
+    is_protected_pv = ref.kind == "PersistentVolume" and bool(awaited)
+    if stuck and not is_protected_pv:
         names = abbreviate(stuck)
         summary = f"{subject} is being deleted, but finalizer {names} has not been removed."
         next_steps = steps.kubectl(
@@ -219,13 +219,15 @@ def _check_namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
             report_after=report_after,
         )
         return
-    for resource in _REMAINING.findall(conditions.get("NamespaceContentRemaining", "")):
+    for resource in _REMAINING_RESOURCE.findall(conditions.get("NamespaceContentRemaining", "")):
         if resource not in BY_RESOURCE:  # the kinds in the snapshot are examined anyway
             yield from _check_remaining_objects(
                 inquiry, ref, Ref.to_all(resource, namespace=ref.name)
             )
-    if others := [name for name in namespace.spec.finalizers if name != "kubernetes"]:
-        summary += f", but {abbreviate(others)} in its spec.finalizers has not been removed."
+    if foreign_finalizers := [name for name in namespace.spec.finalizers if name != "kubernetes"]:
+        summary += (
+            f", but {abbreviate(foreign_finalizers)} in its spec.finalizers has not been removed."
+        )
         next_steps = steps.advise("Check the controller that owns the finalizer")
         yield Cause(
             reason="StuckFinalizer",

@@ -145,7 +145,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     located = []
     for cause in causes:
         path = path_to.get(cause.examined, (ref,))
-        located.append(_LocatedCause(cause, path, frozenset(path)))
+        located.append(_LocatedCause(cause, path, affected=frozenset(path)))
     return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
 
 
@@ -159,10 +159,11 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
     for cause in webhooks.check(inquiry, about=ref):
         causes.append(cause if cause.examined == ref else cause.affecting(ref))
     located = [_LocatedCause(cause) for cause in causes]
-    for dependency, path in _dependencies_of_untyped(inquiry, obj).items():
+    for dependency, path in _dependencies_of_json(inquiry, obj).items():
         for cause in _examine(inquiry, snapshot.find(dependency)):
             if not _is_timely_termination(cause, now):
-                located.append(_LocatedCause(cause, (ref, *path), frozenset((ref, *path))))
+                full_path = (ref, *path)
+                located.append(_LocatedCause(cause, full_path, affected=frozenset(full_path)))
     return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
 
 
@@ -174,7 +175,7 @@ def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) 
             findings += explain(snapshot, ref, now)
         else:
             findings += explain_other(snapshot, ref, obj, now)
-    longest_by_cause = {}
+    longest_by_cause = {}  # a longer chain comes later, and replaces a shorter one
     for finding in sorted(findings, key=lambda finding: len(finding.chain)):
         longest_by_cause[finding.reason, finding.summary, finding.chain[-1]] = finding
     return sorted(longest_by_cause.values(), key=_rank)
@@ -187,7 +188,7 @@ def examined_resources(snapshot: Snapshot, objects: Mapping[Ref, Json], now: dat
     for ref, tree in objects.items():
         obj = snapshot.find(ref)
         refs.update(
-            paths.dependencies_of(inquiry, obj) if obj else _dependencies_of_untyped(inquiry, tree)
+            paths.dependencies_of(inquiry, obj) if obj else _dependencies_of_json(inquiry, tree)
         )
     return {ref.resource for ref in refs}
 
@@ -205,12 +206,13 @@ def _is_timely_termination(cause: Cause, now: datetime) -> bool:
     return cause.reason == "Terminating" and now < cause.report_after
 
 
-def _dependencies_of_untyped(inquiry: Inquiry, obj: Json) -> dict[Ref, Path]:
+def _dependencies_of_json(inquiry: Inquiry, obj: Json) -> dict[Ref, Path]:
     """Return the objects that `obj` owns and their dependencies, each with its path."""
-    below: dict[Ref, Path] = {}
-    for dependent in inquiry.snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
-        below |= paths.dependencies_of(inquiry, dependent)
-    return below
+    path_to: dict[Ref, Path] = {}
+    uid = obj.get("metadata", {}).get("uid", "")
+    for owned in inquiry.snapshot.owned_by_uid(uid):
+        path_to |= paths.dependencies_of(inquiry, owned)
+    return path_to
 
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
@@ -263,8 +265,8 @@ def _without_explained_fallbacks(causes: list[_LocatedCause]) -> list[_LocatedCa
     explained: set[Ref] = set()
     retained = []
     for located in ordinary + fallbacks:
-        # An ordinary cause is always retained, since its `fallback_for` is None.
-        if located.cause.fallback_for not in explained:
+        is_ordinary = located.cause.fallback_for is None
+        if is_ordinary or located.cause.fallback_for not in explained:
             retained.append(located)
             explained.add(located.cause.examined)
             explained |= located.affected
@@ -295,7 +297,8 @@ def _finding_for(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
         cause = located.cause
         is_in_grace_period = inquiry.now < cause.report_after
         length = len(located.path) + len(cause.chain)
-        return is_in_grace_period, cause.examined.kind != "Node", -length, cause.chain
+        kind_rank = 0 if cause.examined.kind == "Node" else 1
+        return is_in_grace_period, kind_rank, -length, cause.chain
 
     def is_top_level(ref: Ref) -> bool:
         obj = inquiry.snapshot.find(ref)
@@ -332,11 +335,15 @@ def _rank(finding: Finding) -> tuple[Any, ...]:
     """Sort errors first; then nodes, routes and Services; then by number of affected objects."""
     kind_order = ("Node", "Gateway", "Ingress", "HTTPRoute", "GRPCRoute", "Service")
     kind = finding.chain[0].kind
+    severity_rank = 0 if finding.severity == ERROR else 1
+    is_only_waiting = finding.reason == WAITING
+    kind_rank = kind_order.index(kind) if kind in kind_order else len(kind_order)
+    affected_count = finding.count + len(finding.also_affects)
     return (
-        finding.severity != ERROR,
-        finding.reason == WAITING,
-        kind_order.index(kind) if kind in kind_order else len(kind_order),
-        -finding.count - len(finding.also_affects),
+        severity_rank,
+        is_only_waiting,
+        kind_rank,
+        -affected_count,
         finding.chain,
         finding.summary,
     )

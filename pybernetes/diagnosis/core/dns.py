@@ -91,7 +91,8 @@ def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         return blocking_policies(policies, client, address, labels)
 
     # Pods with the same namespace and labels share the result.
-    isolating = inquiry.cached((SERVICE, namespace, *pod.metadata.labels.items()), evaluate)
+    cache_key = ("DNS blockers", namespace, *pod.metadata.labels.items())
+    isolating = inquiry.cached(cache_key, evaluate)
     # A policy with an `error` has had its rules dropped, so adding one for DNS would not help.
     if not isolating or any(policy.error for policy in isolating):
         return
@@ -133,6 +134,6 @@ def check_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
         return causes
 
     # The pods of a namespace are examined once, for all of its policies.
-    for cause in inquiry.cached((EGRESS, ref.namespace), by_policy).get(ref, ()):
+    for cause in inquiry.cached(("DNS causes", ref.namespace), by_policy).get(ref, ()):
         # If the user asked about the policy, the chain starts there instead of at a pod.
         yield cause._replace(chain=(ref,)) if inquiry.wants_details else cause

@@ -33,7 +33,7 @@ def resource_name(resource: Resource) -> str:
 
 
 def singular_name(kind: str, group: str) -> str:
-    """Return the singular and group, which kubectl accepts too: `pod`, `deployment.apps`."""
+    """Return the singular and group, also valid for kubectl: `pod`, `deployment.apps`."""
     return f"{kind.lower()}.{group}".rstrip(".")
 
 

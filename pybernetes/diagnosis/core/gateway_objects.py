@@ -46,7 +46,7 @@ def kind_of(resource: Resource) -> type[Any]:
     )
 
 
-def services_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
+def backend_services_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each Service that gets a share of a route's requests."""
     for rule in objects_in(route.spec, "rules"):
         for backend_ref in objects_in(rule, "backendRefs"):

@@ -24,7 +24,7 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry, creation_time, last_transition
 
 PROGRAMMING_GRACE: Final = timedelta(minutes=1)
 """How long a controller may take to accept a Gateway or a route, and to assign an address."""
-_HEALTHY: Final = {
+_HEALTHY_STATUS: Final = {
     "Conflicted": "False",
     "ResolvedRefs": "True",
     "Accepted": "True",
@@ -32,7 +32,7 @@ _HEALTHY: Final = {
     "PartiallyInvalid": "False",
 }
 """The healthy status of each condition. Root causes come first, so they are reported first."""
-_IN_PROGRESS: Final = ("Pending", "AddressNotAssigned")
+_IN_PROGRESS_REASONS: Final = ("Pending", "AddressNotAssigned")
 
 
 def check(inquiry: Inquiry, obj: GatewayObject) -> Iterator[Cause]:
@@ -56,7 +56,7 @@ def _check_route(inquiry: Inquiry, route: GatewayObject) -> Iterator[Cause]:
     for parent in parents:
         yield from _check_conditions(route, parent, ref.title)
     gateways = [Ref(GATEWAYS, "Gateway", *key) for key in dict.fromkeys(gateways_of(route))]
-    missing = [gateway for gateway in gateways if inquiry.snapshot.is_absent(gateway)]
+    missing = [gateway for gateway in gateways if inquiry.snapshot.is_known_missing(gateway)]
     for gateway in missing:
         advice = "Create the Gateway, or correct the route's parentRefs"
         next_steps = steps.kubectl_get(advice, "", GATEWAYS, "--all-namespaces")
@@ -91,16 +91,15 @@ def _check_conditions(obj: GatewayObject, status: Any, subject: str) -> list[Cau
     ref = Ref.of(obj)
     conditions = dict(_conditions(status))
     causes = []
-    for type_, healthy in _HEALTHY.items():
+    for type_, healthy_status in _HEALTHY_STATUS.items():
         condition = conditions.get(type_)
-        if condition is None or condition.status == healthy:
+        if condition is None or condition.status == healthy_status:
             continue
-        if (
-            condition.observed_generation
-            and condition.observed_generation < obj.metadata.generation
-        ):
+        observed = condition.observed_generation
+        is_outdated = observed and observed < obj.metadata.generation
+        if is_outdated:
             continue
-        grace = PROGRAMMING_GRACE if condition.reason in _IN_PROGRESS else APPLY_GRACE
+        grace = PROGRAMMING_GRACE if condition.reason in _IN_PROGRESS_REASONS else APPLY_GRACE
         report_after = max(creation_time(obj), last_transition(condition)) + grace
         summary = f"Condition {type_} of {subject} is {condition.status}."
         next_steps = steps.kubectl("Correct it, or the object that the message names", "edit", ref)

@@ -18,7 +18,7 @@ from pybernetes.services.proxy.core.routes.objects import Object
 from pybernetes.services.proxy.core.routes.references import Invalid, Problem, TlsSecret
 
 from .inquiry import Inquiry
-from .snapshot import SecretContent, Snapshot
+from .snapshot import Snapshot
 
 _UNREAD: Final = "\0"
 """A marker that is given to the controller's code as the error for an object that was not read.
@@ -43,7 +43,9 @@ class _Cluster:
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
         """Return a Secret's certificate, or an error message: `_UNREAD` if it was not read."""
         self.secrets_used.add((namespace, name))
-        return self._snapshot.secrets.get((namespace, name), SecretContent(_UNREAD)).certificate
+        if (content := self._snapshot.secrets.get((namespace, name))) is None:
+            return _UNREAD
+        return content.tls_error if content.certificate is None else content.certificate
 
     def secret(self, namespace: str, name: str) -> Mapping[str, bytes] | None:
         self.secrets_used.add((namespace, name))
@@ -80,8 +82,9 @@ def secrets_used(snapshot: Snapshot, namespace: str = "") -> list[tuple[str, str
 
 def problems_of(inquiry: Inquiry, ingress: Ingress) -> list[Problem]:
     """Return the problems that the controller has recorded as events, and that still hold."""
-    # This is computed once for all Ingresses. The class `Ingress` only serves as the cache key.
-    problems = inquiry.cached(Ingress, lambda: _problems_by_ingress(inquiry.snapshot))
+    problems = inquiry.cached(
+        "problems of all Ingresses", lambda: _problems_by_ingress(inquiry.snapshot)
+    )
     return problems.get((ingress.metadata.namespace, ingress.metadata.name), [])
 
 

@@ -18,7 +18,8 @@ from typing import Final
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
 from pybernetes.contracts import ingress_annotations
-from pybernetes.contracts.ingress_annotations import CLASS, NGINX
+from pybernetes.contracts.ingress_annotations import CLASS as BUILTIN_CLASS
+from pybernetes.contracts.ingress_annotations import NGINX as NGINX_PREFIX
 from pybernetes.machinery import diagnosed_messages
 from pybernetes.services.proxy.core.routes import ingress as ingress_controller
 
@@ -36,7 +37,7 @@ from .inquiry import (
 )
 from .snapshot import backends_of
 
-_PROBLEMS: Final = {
+_DESCRIPTION_AND_ADVICE: Final = {
     "UnsupportedAnnotation": (
         "is closed, because the built-in controller cannot enforce an annotation",
         "Remove the annotation, or use a controller that supports it",
@@ -56,10 +57,12 @@ _PROBLEMS: Final = {
     "Conflict": ("conflicts with another Ingress", "Change the host or the path"),
 }
 """The description and the advice for each reason that the built-in controller gives."""
-_SOURCE_RANGES: Final = {"allowlist": True, "whitelist": True, "denylist": False}
-"""Whether each kind of source-range annotation admits the addresses that it lists."""
+_SOURCE_RANGE_LISTS: Final = ("allowlist", "whitelist", "denylist")
 _LOCALHOST: Final = IPv4Address("127.0.0.1")
-_OTHER_PROBLEM: Final = ("cannot be served as it is written", "Correct the Ingress")
+_DEFAULT_DESCRIPTION_AND_ADVICE: Final = (
+    "cannot be served as it is written",
+    "Correct the Ingress",
+)
 
 
 def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
@@ -79,9 +82,10 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         # The controller's InvalidBackend would only repeat a missing Service or port.
         lacks_backend = any(cause.reason.endswith("NotFound") for cause in causes)
         for cause in _check_controller_problems(inquiry, ingress):
-            if not (lacks_backend and cause.reason == "InvalidBackend"):
+            is_repetition = lacks_backend and cause.reason == "InvalidBackend"
+            if not is_repetition:
                 causes.append(cause)
-    causes += _check_unread_secrets(inquiry, ingress)
+    causes += _check_secrets_not_fetched(inquiry, ingress)
     if is_builtin:
         causes += _check_source_ranges(inquiry, ingress)
     for cause in causes:
@@ -94,12 +98,13 @@ def _check_class(inquiry: Inquiry, ingress: Ingress, report_after: datetime) -> 
     snapshot = inquiry.snapshot
     classes = snapshot.list(IngressClass)
     class_name = ingress_controller.class_name(ingress)
-    if not snapshot.has_read(IngressClass) or class_name == CLASS:  # CLASS is the built-in one
+    if not snapshot.has_read(IngressClass) or class_name == BUILTIN_CLASS:
         return
-    if not any(ingress_controller.missing_class(ingress, classes)):
+    missing_class_problems = ingress_controller.missing_class(ingress, classes)
+    if not any(missing_class_problems):
         return
     ref = Ref.of(ingress)
-    choices = abbreviate([CLASS, *(other.metadata.name for other in classes)])
+    choices = abbreviate([BUILTIN_CLASS, *(other.metadata.name for other in classes)])
     advice = f"Create the class, or set ingressClassName to one of {choices}"
     yield Cause(
         reason="IngressClassNotFound",
@@ -149,7 +154,7 @@ def _check_controller_problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[C
         else:
             by_reason.setdefault(reason, []).append(message)
     for reason, messages in by_reason.items():
-        problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
+        problem, advice = _DESCRIPTION_AND_ADVICE.get(reason, _DEFAULT_DESCRIPTION_AND_ADVICE)
         summary = f"{ref.title} {problem}."
         next_steps = steps.kubectl(advice, "edit", ref)
         shown = messages[:NAMES_SHOWN]
@@ -185,15 +190,15 @@ def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     is_local = hosts and all(host.split(".")[-1] == "localhost" for host in hosts)
     if not (is_local or inquiry.wants_details):
         return
-    for list_kind, admits in _SOURCE_RANGES.items():
-        key = f"{NGINX}{list_kind}-source-range"
+    for list_kind in _SOURCE_RANGE_LISTS:
+        key = f"{NGINX_PREFIX}{list_kind}-source-range"
         ranges = ingress.metadata.annotations.get(key, "")
         try:
             networks = [ip_network(cidr, strict=False) for cidr in ranges.replace(",", " ").split()]
         except ValueError:  # this is reported as one of the controller's problems
             return
         is_listed = any(_LOCALHOST in network for network in networks)
-        is_refused = not is_listed if admits else is_listed
+        is_refused = is_listed if list_kind == "denylist" else not is_listed
         if networks and is_refused:
             summary = f"{ref.title} responds with 403 to requests from {_LOCALHOST}."
             next_steps = steps.kubectl("Change the ranges, unless that is intended", "edit", ref)
@@ -207,17 +212,17 @@ def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
             )
 
 
-def _check_unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+def _check_secrets_not_fetched(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """For Secrets that the user may not read, report the controller's InvalidSecret event."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
     names = [tls.secret_name for tls in ingress.spec.tls]
-    auth_secret = ingress.metadata.annotations.get(NGINX + "auth-secret", "")
+    auth_secret = ingress.metadata.annotations.get(NGINX_PREFIX + "auth-secret", "")
     names.append(auth_secret.split("/")[-1])
     message_prefixes = [
         diagnosed_messages.secret_subject(ref.namespace, name) + " "
         for name in names
-        if (ref.namespace, name) in snapshot.unread_secrets
+        if (ref.namespace, name) in snapshot.secrets_not_fetched
     ]
     events = [
         event
@@ -245,7 +250,7 @@ def _check_backend(
     service_ref = Ref.to(Service.resource, ref.namespace, backend.name)
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
     if service is None:
-        if inquiry.snapshot.is_absent(service_ref):  # known to be missing, not merely unread
+        if inquiry.snapshot.is_known_missing(service_ref):
             advice = "Create the Service, or correct the Ingress's backend"
             next_steps = steps.kubectl_get(advice, ref.namespace, "services")
             yield Cause(

@@ -34,7 +34,7 @@ NAMES_SHOWN: Final = 3
 """How many names or messages a finding lists before it cuts the list short."""
 WAITING: Final = "Waiting"
 """The reason for a state that is not a fault. It is reported only with `wants_details`."""
-_COMBINED: Final = "(combined from similar events): "
+_COMBINED_EVENT_PREFIX: Final = "(combined from similar events): "
 """Kubernetes' prefix for the message of an aggregated event."""
 
 
@@ -119,7 +119,8 @@ class Inquiry:
         """Return an object's chain of controller owners, top-level first."""
         if not (references := obj.metadata.owner_references):
             return ()
-        return self.cached((obj.metadata.namespace, references), lambda: self._find_owners(obj))
+        cache_key = (obj.metadata.namespace, references)
+        return self.cached(cache_key, lambda: self._find_owners(obj))
 
     def top_owner(self, obj: Object) -> Ref:
         """Return the top-level owner, or else the object itself."""
@@ -146,8 +147,9 @@ class Inquiry:
 
     def _find_owners(self, obj: Object) -> tuple[Ref, ...]:
         owner_refs: list[Ref] = []
-        while obj := self.snapshot.controller_of(obj):
-            ref = Ref.of(obj)
+        owner = obj
+        while owner := self.snapshot.controller_of(owner):
+            ref = Ref.of(owner)
             if ref in owner_refs:  # owner references can form a cycle
                 break
             owner_refs.append(ref)
@@ -189,8 +191,8 @@ def first_seen(event: Event) -> datetime:
 
 def last_seen(event: Event) -> datetime:
     """Return when an event last occurred."""
-    series = event.series and event.series.last_observed_time
-    return clamp_time(series or event.last_timestamp or first_seen(event))
+    last_in_series = event.series and event.series.last_observed_time
+    return clamp_time(last_in_series or event.last_timestamp or first_seen(event))
 
 
 def event_count(event: Event) -> int:
@@ -200,7 +202,7 @@ def event_count(event: Event) -> int:
 
 def message_of(event: Event) -> str:
     """Return an event's message, without the prefix of an aggregated event."""
-    return event.message.removeprefix(_COMBINED).strip()
+    return event.message.removeprefix(_COMBINED_EVENT_PREFIX).strip()
 
 
 def abbreviate(names: Iterable[str]) -> str:

@@ -53,7 +53,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
             )
             yield waiting_cause(ref, f"{ref.title} is suspended.", next_steps=next_steps)
         return
-    if status.active < _desired_pods(job):
+    if status.active < _desired_pod_count(job):
         yield from workloads.check_failed_create(inquiry, job)
     counts = f"Pods: {status.active} active, {status.succeeded} succeeded, {status.failed} failed."
     failed_pod = _last_failed_pod(inquiry, job) if status.failed else None
@@ -159,7 +159,7 @@ def _failure_condition(job: Job) -> Any:
     return _true_condition(job, "Failed") or _true_condition(job, "FailureTarget")
 
 
-def _desired_pods(job: Job) -> int:
+def _desired_pod_count(job: Job) -> int:
     """Return how many pods a Job should have running now."""
     spec = job.spec
     parallelism = 1 if spec.parallelism is None else spec.parallelism
@@ -199,10 +199,14 @@ def _last_failed_pod(inquiry: Inquiry, job: Job) -> Pod | None:
 
 
 def _is_retrying(inquiry: Inquiry, job: Job, last_failed: Pod) -> bool:
-    """Return whether no later pod has succeeded, or has run for RETRY_GRACE."""
-    return not any(
-        isinstance(pod, Pod)
-        and creation_time(pod) > creation_time(last_failed)
-        and (pod.status.phase == "Succeeded" or inquiry.now >= creation_time(pod) + RETRY_GRACE)
+    """Return whether a Job has yet to recover from the failure of a pod."""
+    later_pods = (
+        pod
         for pod in inquiry.snapshot.owned_by(job)
+        if isinstance(pod, Pod) and creation_time(pod) > creation_time(last_failed)
     )
+    has_recovered = any(
+        pod.status.phase == "Succeeded" or inquiry.now >= creation_time(pod) + RETRY_GRACE
+        for pod in later_pods
+    )
+    return not has_recovered

@@ -35,6 +35,7 @@ _TEMPLATE_OWNERS: Final = {
     "jobs.batch": ("CronJob",),
 }
 """The built-in kinds that create each resource from a template."""
+_WHOLE_OBJECT: Final[Field] = ()
 _QUEUE_FIELDS: Final = (steps.SUSPEND, steps.GATES)
 """The fields with which a queue holds a workload. No built-in owner sets them again."""
 _HOLD_FIELDS: Final = (*_QUEUE_FIELDS, steps.PAUSED, steps.REPLICAS)
@@ -67,7 +68,7 @@ def choose(snapshot: Snapshot, examined: Ref, proposed: Steps) -> tuple[Steps, l
     """
     chosen = []
     top_level = _top_level_workload(snapshot, examined)
-    managers = [_find_manager(snapshot, top_level, field=())]
+    managers = [_find_manager(snapshot, top_level, field=_WHOLE_OBJECT)]
     for proposal in proposed:
         manager = (
             _find_manager(snapshot, proposal.target, proposal.field) if proposal.target else None
@@ -96,14 +97,11 @@ def _top_level_workload(snapshot: Snapshot, ref: Ref) -> Ref:
 
 
 def _find_manager(snapshot: Snapshot, ref: Ref, field: Field) -> Manager | None:
-    return next(_managers(snapshot, ref, field), None)
+    return next(_managers_of_field(snapshot, ref, field), None)
 
 
-def _managers(snapshot: Snapshot, ref: Ref, field: Field) -> Iterator[Manager]:
-    """Yield the managers of an object's field, the most specific first.
-
-    An empty `field` stands for the whole object.
-    """
+def _managers_of_field(snapshot: Snapshot, ref: Ref, field: Field) -> Iterator[Manager]:
+    """Yield the managers of an object's field, the most specific first."""
     obj = snapshot.find(ref)
     meta = obj.metadata if obj else metadata_of(_object_as_json(snapshot, ref))
     if meta.deletion_timestamp is not None:
@@ -114,34 +112,34 @@ def _managers(snapshot: Snapshot, ref: Ref, field: Field) -> Iterator[Manager]:
         yield from _scaling_managers(snapshot, ref)
     managed_by = obj.spec.managed_by if isinstance(obj, Job) else None
     if managed_by and not managed_by.startswith("kubernetes.io/"):
-        yield Manager(f'Controller "{managed_by}"', ref)
+        yield Manager(f'Controller "{managed_by}"', managed=ref)
     owners = template_owners(snapshot, ref)
     if field in _QUEUE_FIELDS and owners:
         # Ask the direct owner instead, because a queue may hold that, such as a pod's Job.
-        yield from _managers(snapshot, owners[-1], field)
+        yield from _managers_of_field(snapshot, owners[-1], field)
     else:
         yield from (
             _manager_from_owner(ref, owner) for owner in meta.owner_references if owner.controller
         )
-    if field:
+    if field != _WHOLE_OBJECT:
         for entry in meta.managed_fields:
             if _CONTROLLER_NAME.fullmatch(entry.manager) and _owns_field(entry.fields_v1, field):
-                yield Manager(f'Controller "{entry.manager}"', ref)
+                yield Manager(f'Controller "{entry.manager}"', managed=ref)
 
 
 def _queue_managers(snapshot: Snapshot, ref: Ref, meta: ObjectMeta) -> Iterator[Manager]:
     """Yield the queues that may hold a workload back.
 
-    A queue shows as Kueue's label, or as a custom resource that the workload owns and that has a
-    False condition, such as Kueue's Workload.
+    There are two signs of a queue: the workload has Kueue's label, or it owns a custom resource
+    with a False condition, such as Kueue's Workload.
     """
-    for dependent, tree in snapshot.look_up(Lookup(ref, dependents_of=meta.uid)).items():
+    for dependent, tree in snapshot.look_up(Lookup(ref, owner_uid=meta.uid)).items():
         conditions = objects_in(tree.get("status"), "conditions")
         if any(condition.get("status") == "False" for condition in conditions):
             yield Manager(dependent.title, managed=ref, ref=dependent)
     if queue := meta.labels.get(_KUEUE_LABEL):
         local_queue = Ref("localqueues.kueue.x-k8s.io", "LocalQueue", ref.namespace, queue)
-        yield Manager(f"Kueue's {local_queue.title}", ref, local_queue)
+        yield Manager(f"Kueue's {local_queue.title}", managed=ref, ref=local_queue)
 
 
 def _scaling_managers(snapshot: Snapshot, ref: Ref) -> Iterator[Manager]:
@@ -156,7 +154,7 @@ def _scaling_managers(snapshot: Snapshot, ref: Ref) -> Iterator[Manager]:
             owners = (owner for owner in hpa.metadata.owner_references if owner.controller)
             yield from (_manager_from_owner(ref, owner) for owner in owners)
             if hpa.spec.min_replicas == 0:
-                yield Manager(Ref.of(hpa).title, ref, Ref.of(hpa))
+                yield Manager(Ref.of(hpa).title, managed=ref, ref=Ref.of(hpa))
 
 
 def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
@@ -168,7 +166,7 @@ def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
         ref = Ref(singular_name(owner.kind, group), owner.kind, managed.namespace, owner.name)
     # An invalid name must not get into a command, where kubectl could parse it as an option.
     name_errors = names.dns1123_subdomain(ref.resource)
-    return Manager(ref.title, managed, None if name_errors else ref)
+    return Manager(ref.title, managed=managed, ref=None if name_errors else ref)
 
 
 def _owns_field(fields: Any, field: Field) -> bool:

@@ -36,7 +36,7 @@ def enforced_policies(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
         specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
         return list(quota.parse_namespace(specs))  # sets `error` on a policy that is too large
 
-    return inquiry.cached((NetworkPolicy, namespace), parse)
+    return inquiry.cached(("enforced policies", namespace), parse)
 
 
 def object_name(policy: Policy) -> str:
@@ -61,7 +61,7 @@ def check_size(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
     def errors() -> dict[str, str]:
         return {parsed.name: parsed.error for parsed in enforced_policies(inquiry, ref.namespace)}
 
-    error_by_name = inquiry.cached((Policy, ref.namespace), errors)
+    error_by_name = inquiry.cached(("policy errors", ref.namespace), errors)
     if error := error_by_name.get(f"{ref.namespace}/{ref.name}"):
         next_steps = steps.kubectl("Use fewer peers and ports", "edit", ref)
         yield Cause(
@@ -75,7 +75,7 @@ def check_size(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
 
 def check_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
-    if cause := _find_denial(inquiry, service, service.spec.ports, may_admit=lambda _: True):
+    if cause := _find_denial(inquiry, service, service.spec.ports, should_relax=lambda _: True):
         policy = cause.root
         # If the policy blocks traffic because its rules were dropped, report its size instead.
         if causes := [*check_size(inquiry, inquiry.snapshot.find(policy))]:
@@ -92,14 +92,14 @@ def check_ingress_backend(inquiry: Inquiry, service: Service, port: ServicePort)
     """Yield the policy that admits neither the built-in gateway nor clients from outside."""
     has_gateway_namespace = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
 
-    def may_admit(rule: Rule) -> bool:
-        """Whether a rule gets the benefit of the doubt.
+    def should_relax(rule: Rule) -> bool:
+        """Return whether a rule may admit clients that cannot be checked here.
 
         Its ipBlock may match outside clients, or it needs namespace labels that were not read.
         """
         return bool(rule.networks) or (needs_namespace_labels(rule) and not has_gateway_namespace)
 
-    cause = _find_denial(inquiry, service, [port], may_admit)
+    cause = _find_denial(inquiry, service, ports=[port], should_relax=should_relax)
     # A policy that blocks all clients is reported by `check_service` instead.
     if cause and not any(check_service(inquiry, service)):
         policy = cause.root
@@ -113,11 +113,11 @@ def _find_denial(
     inquiry: Inquiry,
     service: Service,
     ports: Sequence[ServicePort],
-    may_admit: Callable[[Rule], bool],
+    should_relax: Callable[[Rule], bool],
 ) -> Cause | None:
     """Return a cause if the gateway can reach none of a Service's pods on any of these ports.
 
-    The rules for which `may_admit` is true count as matching every peer. The cause's root is the
+    The rules for which `should_relax` is true count as matching every peer. The cause's root is the
     policy to correct; the caller fills in the summary and the steps.
     """
     snapshot = inquiry.snapshot
@@ -141,7 +141,7 @@ def _find_denial(
             for policy in policies
             if INGRESS in policy.rules and verdicts.selects(policy, server)
         ]
-        relaxed = [relax(policy, INGRESS, may_admit) for policy in selecting]
+        relaxed = [relax(policy, INGRESS, should_relax) for policy in selecting]
         if any(_can_gateway_connect(inquiry, relaxed, server, port) for port in ports):
             return None
         isolating |= {object_name(policy): policy for policy in selecting}
@@ -193,7 +193,8 @@ def _denial_cause(
 ) -> Cause:
     """Return the cause for a blocked Service; a mere warning if `pod`'s node enforces nothing."""
     # A policy that has rules is more likely the one to correct than a default deny.
-    name = min(isolating, key=lambda key: (not isolating[key].rules[INGRESS], key))
+    names_with_rules = [name for name, policy in isolating.items() if policy.rules[INGRESS]]
+    name = min(names_with_rules or isolating)
     root = Ref.to(NetworkPolicy.resource, service.metadata.namespace, name)
     targets = abbreviate(str(port.target_port or port.port) for port in ports)
     evidence = [
@@ -213,8 +214,10 @@ def _denial_cause(
     node = inquiry.snapshot.get(Node, "", pod.spec.node_name)
     if node is None:
         return cause
-    state = node.metadata.annotations.get(policy_table.ANNOTATION, "it lacks support")
-    if state != policy_table.ENFORCED:
-        evidence.append(f"Node {node.metadata.name} does not enforce NetworkPolicies: {state}")
+    enforcement = node.metadata.annotations.get(policy_table.ANNOTATION, "it lacks support")
+    if enforcement != policy_table.ENFORCED:
+        evidence.append(
+            f"Node {node.metadata.name} does not enforce NetworkPolicies: {enforcement}"
+        )
         cause = cause._replace(severity=WARNING)
     return cause

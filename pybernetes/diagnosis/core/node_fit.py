@@ -31,7 +31,7 @@ NODES_COMPARED: Final = 20
 _INSUFFICIENT: Final = re.compile(r"Insufficient ([^\s,]+)")
 """Finds the resources in the scheduler's message, which is worded as in Kubernetes."""
 _MILLI: Final = 1000
-_SIZE_STEPS: Final = {CPU: _MILLI, MEMORY: 1 << 30}
+_RESIZE_UNITS: Final = {CPU: _MILLI, MEMORY: 1 << 30}
 """The resources that `up` can resize, and the multiple to which a new size is rounded up."""
 
 
@@ -59,13 +59,15 @@ def explain_insufficient_resources(
         largest = inquiry.cached(
             ("largest", resource), partial(_largest_allocatable, inquiry, resource)
         )
-        wanted = _format_amount(resource, request)
-        size = _format_amount(resource, largest)
-        evidence.append(f"The pod requests {resource}: {wanted}; the largest node has {size}.")
+        request_text = _format_amount(resource, request)
+        largest_text = _format_amount(resource, largest)
+        evidence.append(
+            f"The pod requests {resource}: {request_text}; the largest node has {largest_text}."
+        )
         if request > largest:
             advice = f"No node is large enough, even when empty. Lower the pod's {resource} request"
-            if resource == CPU and wanted.isdecimal():
-                advice += f" ({wanted} means whole CPUs; {wanted}m means thousandths)"
+            if resource == CPU and request_text.isdecimal():
+                advice += f" ({request_text} means whole CPUs; {request_text}m means thousandths)"
         # All pods of one workload share this result.
         cache_key = ("roomiest", resource, inquiry.top_owner(pod))
         node = inquiry.cached(cache_key, partial(_node_with_most_room, inquiry, pod, resource))
@@ -76,7 +78,8 @@ def explain_insufficient_resources(
         if not _can_enlarge(node, resource, largest):
             continue
         shortfall = request - _free_amount(inquiry, node, resource)
-        if request > 2 * largest:  # probably a typo, so mention the flag but suggest no size
+        is_probably_typo = request > 2 * largest
+        if is_probably_typo:  # mention the flag, but suggest no size
             advice += f", or raise --node-{resource}"
         elif shortfall > 0:
             resize_flags.append(_resize_flag(node, resource, shortfall))
@@ -101,13 +104,13 @@ def _can_enlarge(node: Node, resource: str, largest: int) -> bool:
     """
     is_largest = pod_resources.amounts(node.status.allocatable).get(resource) == largest
     is_real = node_labels.SIMULATED not in node.metadata.labels
-    return resource in _SIZE_STEPS and is_largest and is_real
+    return resource in _RESIZE_UNITS and is_largest and is_real
 
 
 def _resize_flag(node: Node, resource: str, shortfall: int) -> str:
     """Return the flag of `up` that adds at least `shortfall` to a node's capacity."""
     needed = pod_resources.amounts(node.status.capacity).get(resource, 0) + shortfall
-    unit = _SIZE_STEPS[resource]
+    unit = _RESIZE_UNITS[resource]
     rounded_up = (needed + unit - 1) // unit * unit
     return f"--node-{resource} {_format_amount(resource, rounded_up)}"
 
@@ -121,7 +124,7 @@ def node_to_label(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Ref 
 
 
 def anti_affinity_steps(inquiry: Inquiry, pod: Pod) -> Steps:
-    """Return the steps for a pod that required anti-affinity keeps from the nodes."""
+    """Return the steps for a pod that fits no node because of its required anti-affinity."""
     advice = "Unless you add nodes, run fewer replicas or make the podAntiAffinity preferred"
     next_steps = changes.edit_pod_spec(inquiry, pod, advice)
     snapshot = inquiry.snapshot
@@ -165,17 +168,19 @@ def _replicas_without_node(inquiry: Inquiry, pod: Pod) -> int:
 def _accepting_nodes(inquiry: Inquiry, pod: Pod, extra_labels: Mapping[str, str]) -> Iterator[Node]:
     """Yield the nodes whose taints and labels, with `extra_labels` added, allow a pod."""
     for node in inquiry.cached("nodes", lambda: sorted(inquiry.snapshot.list(Node), key=Ref.of)):
-        barring = (taint for taint in node.spec.taints if taint.effect != "PreferNoSchedule")
+        blocking_taints = (
+            taint for taint in node.spec.taints if taint.effect != "PreferNoSchedule"
+        )
         if (
             not node.spec.unschedulable
-            and all(taints.tolerates(pod.spec.tolerations, taint) for taint in barring)
+            and all(taints.tolerates(pod.spec.tolerations, taint) for taint in blocking_taints)
             and pod.spec.node_selector.items() <= {**node.metadata.labels, **extra_labels}.items()
         ):
             yield node
 
 
 def _node_with_most_room(inquiry: Inquiry, pod: Pod, resource: str) -> Node | None:
-    nodes = islice(_accepting_nodes(inquiry, pod, {}), NODES_COMPARED)
+    nodes = islice(_accepting_nodes(inquiry, pod, extra_labels={}), NODES_COMPARED)
     return max(nodes, key=lambda node: _free_amount(inquiry, node, resource), default=None)
 
 

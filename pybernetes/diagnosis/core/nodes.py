@@ -59,13 +59,13 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
                 severity=WARNING,
             )
     # In this annotation, the node autoscaler explains why it has not removed the node.
-    status = node.metadata.annotations.get(SCALE_DOWN_STATUS)
-    if status and inquiry.wants_details:
+    scale_down_status = node.metadata.annotations.get(SCALE_DOWN_STATUS)
+    if scale_down_status and inquiry.wants_details:
         ref = Ref.of(node)
         next_steps = steps.kubectl("See its pods and their requests", "describe", ref)
         yield waiting_cause(
             ref,
-            f'The autoscaler has not removed node "{ref.name}": {status}.',
+            f'The autoscaler has not removed node "{ref.name}": {scale_down_status}.',
             next_steps=next_steps,
         )
 
@@ -77,7 +77,7 @@ def check_ready(inquiry: Inquiry, name: str) -> Cause | None:
         node = inquiry.snapshot.get(Node, "", name)
         return None if node is None or is_ready(node) else _not_ready_cause(inquiry, node)
 
-    return inquiry.cached((Node, name), examine)
+    return inquiry.cached(("node not ready", name), examine)
 
 
 def check_any_ready(inquiry: Inquiry) -> Cause | None:
@@ -90,7 +90,7 @@ def check_any_ready(inquiry: Inquiry) -> Cause | None:
             return None
         return check_ready(inquiry, min(node.metadata.name for node in nodes))
 
-    return inquiry.cached(Node, examine)
+    return inquiry.cached("no node ready", examine)
 
 
 def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:

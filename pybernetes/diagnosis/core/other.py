@@ -36,7 +36,7 @@ _TRUE_WHEN_HEALTHY: Final = (
     "Established",
     _SUCCEEDED,
 )
-_BY_CONTROLLER: Final[dict[str, type[Any]]] = {
+_KIND_BY_CONTROLLER: Final[dict[str, type[Any]]] = {
     **{kind.resource.kind.lower(): kind for kind in KINDS},
     **dict.fromkeys(("endpoints", "endpointslice"), Service),
     "persistentvolumebinder": PersistentVolumeClaim,
@@ -76,8 +76,8 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
     ][:NAMES_SHOWN]
     evidence = [f"{event.reason}: {message_of(event)}" for event in events]
     next_steps = steps.kubectl("Check its status", "describe", ref)
-    conditions = _conditions(obj, _TRUE_WHEN_HEALTHY)
-    for condition in conditions:
+    health_conditions = _conditions_of_types(obj, _TRUE_WHEN_HEALTHY)
+    for condition in health_conditions:
         type_ = condition["type"]
         status = condition.get("status")
         if status == "True":
@@ -95,7 +95,7 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
                 evidence=messages + evidence,
                 next_steps=next_steps,
             )
-    for condition in _conditions(obj, ("Failed",)):
+    for condition in _conditions_of_types(obj, ("Failed",)):
         if condition.get("status") == "True":
             message = str(condition.get("message", ""))
             yield Cause(
@@ -105,7 +105,7 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
                 evidence=[message] if message else [],
                 next_steps=next_steps,
             )
-    if events and not conditions:
+    if events and not health_conditions:
         summary = f"{ref.title} has recent Warning events."
         yield Cause(
             reason=events[0].reason,
@@ -121,7 +121,7 @@ def _check_migration(ref: Ref, obj: Json) -> Iterator[Cause]:
     """Yield a cause if an object is a StorageVersionMigration that is retrying a failed write."""
     if ref.resource != _MIGRATIONS.resource:
         return
-    for condition in _conditions(obj, ("Running",)):
+    for condition in _conditions_of_types(obj, ("Running",)):
         message = condition.get("message", "")
         is_running = condition.get("status") == "True"
         if is_running and diagnosed_messages.TRANSIENT_MIGRATION_ERROR in message:
@@ -137,7 +137,7 @@ def _check_migration(ref: Ref, obj: Json) -> Iterator[Cause]:
             )
 
 
-def _conditions(obj: Json, types: tuple[str, ...]) -> list[Json]:
+def _conditions_of_types(obj: Json, types: tuple[str, ...]) -> list[Json]:
     """Return an object's conditions of these types. Its status can have any shape."""
     conditions = objects_in(obj.get("status"), "conditions")
     return [condition for condition in conditions if condition.get("type") in types]
@@ -146,7 +146,7 @@ def _conditions(obj: Json, types: tuple[str, ...]) -> list[Json]:
 def check_sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
     """Yield the recent errors of controllers about objects that the caller has read."""
     for error in inquiry.snapshot.sync_errors:
-        kind = _BY_CONTROLLER.get(error.controller.replace("-", ""))
+        kind = _KIND_BY_CONTROLLER.get(error.controller.replace("-", ""))
         namespace, _, name = error.key.rpartition("/")
         obj = inquiry.snapshot.get(kind, namespace, name) if kind else None
         if obj and error.time >= inquiry.now - SYNC_ERROR_RECENCY:

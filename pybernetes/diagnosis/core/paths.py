@@ -49,8 +49,14 @@ def _direct_dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
         names = (backend.name for backend in backends_of(obj))
         return filter(None, (snapshot.get(Service, obj.metadata.namespace, name) for name in names))
     if isinstance(obj, GatewayObject):
-        gateways = (Ref(GATEWAYS, "Gateway", *key) for key in gateway_objects.gateways_of(obj))
-        backends = (snapshot.get(Service, *key) for key in gateway_objects.services_of(obj))
+        gateways = (
+            Ref(GATEWAYS, "Gateway", namespace, name)
+            for namespace, name in gateway_objects.gateways_of(obj)
+        )
+        backends = (
+            snapshot.get(Service, namespace, name)
+            for namespace, name in gateway_objects.backend_services_of(obj)
+        )
         return filter(None, (*map(snapshot.find, gateways), *backends))
     if isinstance(obj, Service):
         # A Service without pods depends on the workloads that should create them.
@@ -115,6 +121,6 @@ def _frontends(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
         labels = obj.metadata.labels
     else:
         return
-    for service in snapshot.services_of(obj.metadata.namespace, labels):
+    for service in snapshot.services_selecting(obj.metadata.namespace, labels):
         yield (Ref.of(service),)
         yield from ((*path, Ref.of(service)) for path in _frontends(inquiry, service))

@@ -53,9 +53,9 @@ START_GRACE: Final = timedelta(minutes=5)
 
 _NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (?P<reasons>.*?)\.(?: [a-z]|$)")
 """Matches the first sentence of "0/3 nodes are available: 3 Insufficient cpu. preemption: ..."."""
-_COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
+_NODE_COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
 """Matches the number of nodes in front of each of the scheduler's reasons."""
-_TAINT_RULES: Final = Lookup(Ref.to_all("devicetaintrules.resource.k8s.io"))
+_DEVICE_TAINT_RULES: Final = Lookup(Ref.to_all("devicetaintrules.resource.k8s.io"))
 _SCHEDULING_ADVICE: Final = (
     ("Insufficient", "Unless you add nodes, lower the pod's resource requests"),
     (
@@ -97,12 +97,10 @@ def explain_failure(inquiry: Inquiry, pod: Pod) -> Cause:
     status = pod.status
     if not status.reason:
         # Sidecars are checked last: they are stopped as a result of the pod's failure.
-        for run in sorted(
-            _container_runs(pod), key=lambda run: run.container.restart_policy == "Always"
-        ):
-            end = run.status.state.terminated
-            if end is not None and end.exit_code:
-                return containers.explain_exit(inquiry, run, end)
+        for run in sorted(_container_runs(pod), key=_is_sidecar):
+            termination = run.status.state.terminated
+            if termination is not None and termination.exit_code:
+                return containers.explain_exit(inquiry, run, termination)
     reason = status.reason or "PodFailed"
     outcome = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
     summary = f"{inquiry.pod_title(pod)} {outcome}."
@@ -116,6 +114,10 @@ def explain_failure(inquiry: Inquiry, pod: Pod) -> Cause:
         evidence=[status.message.strip()] if status.message else [],
         next_steps=next_steps,
     )
+
+
+def _is_sidecar(run: ContainerRun) -> bool:
+    return run.container.restart_policy == "Always"
 
 
 def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
@@ -150,14 +152,14 @@ def _check_unfinished(inquiry: Inquiry, pod: Pod) -> list[Cause]:
 
 def _container_runs(pod: Pod) -> Iterator[ContainerRun]:
     """Yield each container that has a status, init containers first."""
-    for is_init, specs, statuses in (
-        (True, pod.spec.init_containers, pod.status.init_container_statuses),
-        (False, pod.spec.containers, pod.status.container_statuses),
-    ):
-        for status in statuses:
-            for container in specs:
-                if container.name == status.name:
-                    yield ContainerRun(pod, container, status, is_init)
+    for status in pod.status.init_container_statuses:
+        for container in pod.spec.init_containers:
+            if container.name == status.name:
+                yield ContainerRun(pod, container, status, is_init=True)
+    for status in pod.status.container_statuses:
+        for container in pod.spec.containers:
+            if container.name == status.name:
+                yield ContainerRun(pod, container, status, is_init=False)
 
 
 def _explain_unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
@@ -231,7 +233,7 @@ def _explain_unschedulable(inquiry: Inquiry, pod: Pod, scheduled: PodCondition) 
 
 def _device_taints(inquiry: Inquiry) -> Iterator[str]:
     """Yield the DeviceTaintRules that may keep a claim from its devices."""
-    for ref, tree in inquiry.snapshot.look_up(_TAINT_RULES).items():
+    for ref, tree in inquiry.snapshot.look_up(_DEVICE_TAINT_RULES).items():
         selector = tree["spec"].get("deviceSelector")
         taint = tree["spec"]["taint"]
         if selector is not None and taint["effect"] != "None":
@@ -246,13 +248,13 @@ def _device_taints(inquiry: Inquiry) -> Iterator[str]:
 def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
     """Return the advice that fits the scheduler's reasons for rejecting all nodes."""
     all_nodes = inquiry.snapshot.list(Node)
-    labels = _absent_labels(inquiry, pod) if "node affinity/selector" in reasons else {}
-    if labels:
+    absent_labels = _absent_labels(inquiry, pod) if "node affinity/selector" in reasons else {}
+    if absent_labels:
         advice = "Correct the pod's nodeSelector or affinity"
-        if node := node_fit.node_to_label(inquiry, pod, labels):
+        if node := node_fit.node_to_label(inquiry, pod, absent_labels):
             hint = "No node has a label that the pod needs. Label a node"
-            pairs = map("=".join, labels.items())
-            field = ("metadata", "labels", min(labels))  # a field that the command changes
+            pairs = map("=".join, absent_labels.items())
+            field = ("metadata", "labels", min(absent_labels))  # a field that the command changes
             label_node = steps.kubectl(hint, "label", node, *pairs, field=field)
             return label_node + changes.edit_pod_spec(inquiry, pod, advice)
         hint = "No node has a label that the pod needs; with it, no node would accept it either"
@@ -284,12 +286,9 @@ def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
         for expression in required.node_selector_terms[0].match_expressions:
             if expression.operator in ("In", "Exists"):
                 wanted.setdefault(expression.key, next(iter(expression.values), ""))
-    # If no node's labels are known, no label can be called absent.
-    return {
-        key: value
-        for key, value in sorted(wanted.items())
-        if node_label_keys and key not in node_label_keys
-    }
+    if not node_label_keys:  # no node's labels are known, so none can be called absent
+        return {}
+    return {key: value for key, value in sorted(wanted.items()) if key not in node_label_keys}
 
 
 def _scheduler_reasons(message: str) -> str:
@@ -297,7 +296,7 @@ def _scheduler_reasons(message: str) -> str:
     match = _NO_NODES.match(message)
     if match is None:
         return message.rstrip(".")
-    reasons = _COUNT.sub("", match["reasons"]).split(", ")
+    reasons = _NODE_COUNT.sub("", match["reasons"]).split(", ")
     return ", ".join(sorted(reasons))
 
 
@@ -346,12 +345,12 @@ def _check_starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     last_progress = max(creation_time(pod), last_transition(ready), last_transition(sandbox))
     is_late = inquiry.now >= last_progress + START_GRACE
     # A startup probe sets its own deadline, which may be later.
-    has_deadline = any(
+    awaits_startup_probe = any(
         run.container.startup_probe and run.status.state.running
         for run in _container_runs(pod)
         if not run.status.started
     )
-    is_stuck = is_late and pod.status.phase != "Running" and not has_deadline
+    is_stuck = is_late and pod.status.phase != "Running" and not awaits_startup_probe
     if not (is_stuck or inquiry.wants_details):
         return
     if cause := _explain_wait(inquiry, pod):

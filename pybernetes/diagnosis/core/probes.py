@@ -92,8 +92,8 @@ def _check_liveness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> C
         return None
     # A container that ignores SIGTERM runs on for its whole termination grace period. So it may
     # still be stopping if the probe last failed no longer ago than that.
-    stopping_s = run.pod.spec.termination_grace_period_seconds or 0
-    since = max(started, inquiry.now - seconds(stopping_s + SLACK_S))
+    termination_grace_s = run.pod.spec.termination_grace_period_seconds or 0
+    since = max(started, inquiry.now - seconds(termination_grace_s + SLACK_S))
     is_current = first_seen(event) >= started and last_seen(event) >= since
     if is_current and _is_consecutive(event, probe):
         return _probe_cause(inquiry, run, "Liveness", probe, event)
@@ -111,11 +111,11 @@ def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> 
     event = _failure_event(inquiry, run, "Readiness")
     if startup_probe := run.container.startup_probe:
         # Readiness is probed only after startup, and the status does not record when that ended.
-        # Use the first readiness failure, or else the latest time at which startup could end.
+        # Use the first readiness failure, or else the latest time at which startup could finish.
         if event is not None and last_seen(event) >= started:
             first_attempt = max(first_attempt, first_seen(event))
         else:
-            first_attempt += seconds(_last_attempt_s(startup_probe))
+            first_attempt += seconds(_time_to_failure_threshold_s(startup_probe))
     # Give the probe time to pass, counted from its first attempt or the last change of the pod's
     # Ready condition. Until `report_after`, the cause is only a warning.
     period_s = probe.period_seconds or _DEFAULT_PERIOD_S
@@ -128,41 +128,44 @@ def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> 
 
 
 def check_killed(
-    inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
 ) -> Cause | None:
-    """Return the cause if the run that ended with `end` was killed for failing a probe.
+    """Return the cause if a terminated container was killed for failing a probe.
 
     That is assumed if the probe has failed often enough, the run lasted long enough to reach the
     failure threshold, and either a failure falls into the run or the run looks like a repeated
     kill.
     """
     container = run.container
-    for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
+    killing_probes = {"Liveness": container.liveness_probe, "Startup": container.startup_probe}
+    for kind, probe in killing_probes.items():
         if probe is None:
             continue
         if (event := _failure_event(inquiry, run, kind)) is None:
             continue
-        stopping = seconds(run.pod.spec.termination_grace_period_seconds or 0)
-        if last_seen(event) + EVENT_LIFETIME + stopping < clamp_time(end.finished_at):
+        termination_grace = seconds(run.pod.spec.termination_grace_period_seconds or 0)
+        finished = clamp_time(termination.finished_at)
+        if last_seen(event) + EVENT_LIFETIME + termination_grace < finished:
             continue  # the event is too old to explain this run
         # Events are rate-limited, so those of a later run may be missing.
-        is_in_run = last_seen(event) >= clamp_time(end.started_at)
+        is_in_run = last_seen(event) >= clamp_time(termination.started_at)
         # A killed process dies of the signal, or handles SIGTERM and exits with 0.
         looks_killed_again = (
-            end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
+            termination.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
         )
-        is_long_enough = run_duration(end).total_seconds() >= _last_attempt_s(probe)
-        has_enough_failures = event_count(event) >= (
-            probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD
-        )
+        duration_s = run_duration(termination).total_seconds()
+        is_long_enough = duration_s >= _time_to_failure_threshold_s(probe)
+        has_enough_failures = event_count(event) >= _failure_threshold(probe)
         if is_long_enough and has_enough_failures and (is_in_run or looks_killed_again):
             return _probe_cause(inquiry, run, kind, probe, event)
     return None
 
 
-def run_duration(end: ContainerStateTerminated) -> timedelta:
+def run_duration(termination: ContainerStateTerminated) -> timedelta:
     """Return how long a container ran."""
-    return end.finished_at - end.started_at if end.finished_at and end.started_at else timedelta()
+    if termination.finished_at and termination.started_at:
+        return termination.finished_at - termination.started_at
+    return timedelta()
 
 
 def describe(probe: Probe) -> str:
@@ -189,9 +192,13 @@ def _failure_event(inquiry: Inquiry, run: ContainerRun, kind: str) -> Event | No
     return None
 
 
-def _last_attempt_s(probe: Probe) -> int:
+def _failure_threshold(probe: Probe) -> int:
+    return probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD
+
+
+def _time_to_failure_threshold_s(probe: Probe) -> int:
     """Return the seconds after which a probe that never passes reaches its failure threshold."""
-    retries = (probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD) - 1
+    retries = _failure_threshold(probe) - 1
     return probe.initial_delay_seconds + retries * (probe.period_seconds or _DEFAULT_PERIOD_S)
 
 
@@ -200,7 +207,7 @@ def _is_consecutive(event: Event, probe: Probe) -> bool:
     attempt_s = (probe.period_seconds or _DEFAULT_PERIOD_S) + probe.timeout_seconds
     span_s = (last_seen(event) - first_seen(event)).total_seconds()
     failures = event_count(event)
-    has_enough_failures = failures >= (probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD)
+    has_enough_failures = failures >= _failure_threshold(probe)
     # N failures in a row span N - 1 attempts, plus a second because timestamps are rounded.
     longest_consecutive_s = (failures - 1) * attempt_s + 1
     return has_enough_failures and span_s <= longest_consecutive_s
@@ -218,7 +225,7 @@ def _probe_cause(
     traced_because = tracer.why_traced(inquiry, run.pod, run.container.name, started)
     advice = f"Fix the application, or correct its {kind.lower()}Probe"
     if kind == "Startup":
-        allowed_s = _last_attempt_s(probe)
+        allowed_s = _time_to_failure_threshold_s(probe)
         advice += f". If it needs more time to start than {allowed_s} s, raise failureThreshold"
     elif kind == "Liveness" and run.container.startup_probe is None:
         advice += ". If it needs more time to start, add a startupProbe"

@@ -4,9 +4,9 @@ The application may set a label at run time, as for a leader; then the selector 
 the workload with the most similar labels is suggested. Both searches are slow, and so are limited.
 """
 
+import itertools
 from collections.abc import Mapping
 from difflib import SequenceMatcher
-from itertools import count, islice
 from typing import Any, Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod, Service
@@ -58,8 +58,9 @@ def advise_on_selector(inquiry: Inquiry, service: Service) -> tuple[list[str], S
     selector = service.spec.selector
     advice = "Correct the selector, or create pods that match it"
     general_step = steps.kubectl_get(advice, ref.namespace, "pods", "--show-labels")
-    search_counter = inquiry.cached("searches", count)  # one counter for the whole diagnosis
-    if next(search_counter) >= SEARCHES_MAX:
+    search_counter = inquiry.cached("searches", itertools.count)  # shared by the whole diagnosis
+    earlier_searches = next(search_counter)
+    if earlier_searches >= SEARCHES_MAX:
         return [], general_step
     if labelled := _find_pod_labelled_at_runtime(inquiry, service):
         pod, runtime_labels = labelled
@@ -94,7 +95,7 @@ def _find_pod_labelled_at_runtime(inquiry: Inquiry, service: Service) -> _NearMi
     snapshot = inquiry.snapshot
     selector = service.spec.selector
     near_misses = []
-    for pod in islice(snapshot.list(Pod, service.metadata.namespace), CANDIDATES_MAX):
+    for pod in itertools.islice(snapshot.list(Pod, service.metadata.namespace), CANDIDATES_MAX):
         pod_labels = pod.metadata.labels
         controller = snapshot.controller_of(pod)
         if not isinstance(controller, WORKLOADS):
@@ -117,7 +118,7 @@ def _find_similar_labels(inquiry: Inquiry, service: Service) -> _NearMiss | None
         return sorted(
             (Ref.of(obj), (obj if kind is Pod else template_of(obj)).metadata.labels)
             for kind in LABELLED_KINDS
-            for obj in islice(inquiry.snapshot.list(kind, namespace), CANDIDATES_MAX)
+            for obj in itertools.islice(inquiry.snapshot.list(kind, namespace), CANDIDATES_MAX)
             if not inquiry.owners(obj)
         )
 
@@ -125,11 +126,15 @@ def _find_similar_labels(inquiry: Inquiry, service: Service) -> _NearMiss | None
     best_score = SIMILARITY_MIN * len(selector)
     nearest = None
     for ref, candidate_labels in inquiry.cached(("labels", namespace), candidates):
-        pairs = [_nearest_label(key, value, candidate_labels) for key, value in selector.items()]
-        score = sum(similarity for similarity, _ in pairs)
+        similarities_and_keys = [
+            _nearest_label(key, value, candidate_labels) for key, value in selector.items()
+        ]
+        score = sum(similarity for similarity, _ in similarities_and_keys)
         if score > best_score:
             best_score = score
-            nearest = _NearMiss(ref, {key: candidate_labels[key] for _, key in pairs if key})
+            nearest = _NearMiss(
+                ref, {key: candidate_labels[key] for _, key in similarities_and_keys if key}
+            )
     return nearest
 
 

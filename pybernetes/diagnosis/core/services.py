@@ -1,8 +1,7 @@
 """The rules of `pybernetes why` for Services.
 
 They report a Service without endpoints or an address, a wrong target port, and a port on which the
-proxy cannot listen. The proxy, our kube-proxy, listens on each address of a Service in user space,
-and reports each such listener as a route.
+proxy cannot listen. The proxy, our kube-proxy, listens on each address of a Service in user space.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
 `fallback_for` is shown only if no better cause affects that object. Harmless states are reported
@@ -39,7 +38,7 @@ PODS_SAMPLED: Final = 5
 """A target port is looked up in this many pods of a Service, and in one pod of each workload."""
 _NOT_PERMITTED: Final = "Permission denied"
 """The operating system's error for listening on a port below 1024 without root."""
-_PORTS: Final = ("spec", "ports")
+_PORTS_FIELD: Final = ("spec", "ports")
 
 
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -50,11 +49,16 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     yield from _check_external_ip(inquiry, service)
     if not spec.selector or spec.type == "ExternalName":
         return
-    if next(inquiry.snapshot.pods_behind(service), None) is None:
+    has_live_pod = next(inquiry.snapshot.pods_behind(service), None) is not None
+    if not has_live_pod:
         yield from _explain_missing_pods(inquiry, service)
         return
-    causes = [cause for port in spec.ports if (cause := _check_target_port(inquiry, service, port))]
-    yield from causes or network_policies.check_service(inquiry, service)
+    results = (_check_target_port(inquiry, service, port) for port in spec.ports)
+    port_causes = [cause for cause in results if cause]
+    if port_causes:
+        yield from port_causes
+    else:
+        yield from network_policies.check_service(inquiry, service)
     if inquiry.wants_details and not any(map(is_ready, inquiry.snapshot.pods_behind(service))):
         yield waiting_cause(ref, f"{ref.title} has no ready pod yet.")
 
@@ -67,24 +71,26 @@ def _check_listeners(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     node port. It is then reported only if the user asked about this Service.
     """
     ref = Ref.of(service)
-    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
-    working_routes = [route for route in routes if not route.error]
-    routed_ports = {route.port_name for route in working_routes}
-    for route in routes:
-        if not route.error:
+    listeners = inquiry.snapshot.listeners.get(f"{ref.namespace}/{ref.name}", ())
+    working_listeners = [listener for listener in listeners if not listener.error]
+    reachable_ports = {listener.port_name for listener in working_listeners}
+    for listener in listeners:
+        if not listener.error:
             continue
-        next_steps = steps.kubectl("Free that port, or choose another", "edit", ref, field=_PORTS)
-        if route.error == _NOT_PERMITTED:
-            is_expected = not service.spec.selector or route.port_name in routed_ports
+        next_steps = steps.kubectl(
+            "Free that port, or choose another", "edit", ref, field=_PORTS_FIELD
+        )
+        if listener.error == _NOT_PERMITTED:
+            is_expected = not service.spec.selector or listener.port_name in reachable_ports
             if is_expected and not inquiry.wants_details:
                 continue
-            next_steps = steps.kubectl("Choose a port from 1024", "edit", ref, field=_PORTS)
+            next_steps = steps.kubectl("Choose a port from 1024", "edit", ref, field=_PORTS_FIELD)
             next_steps += steps.on_host("Give pods their own network", USE_FULL)
-        summary = f"The proxy cannot listen on {route.address} for {ref.title}."
+        summary = f"The proxy cannot listen on {listener.address} for {ref.title}."
         other_addresses = abbreviate(
-            other.address for other in working_routes if other.port_name == route.port_name
+            other.address for other in working_listeners if other.port_name == listener.port_name
         )
-        evidence = [route.error]
+        evidence = [listener.error]
         if other_addresses:
             evidence.append(f"The port is reachable at {other_addresses}.")
         yield Cause(
@@ -171,8 +177,8 @@ def _explain_missing_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]
     if workloads := workloads_of(inquiry, service):
         yield from _check_scaled_to_zero(inquiry, service, workloads)
         return
-    # Unlike `pods_behind`, `selected_by` includes finished and terminating pods.
-    if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
+    finished_or_terminating = inquiry.snapshot.selected_by(ref.namespace, selector)
+    if next(finished_or_terminating, None) is not None:
         if inquiry.wants_details:
             yield waiting_cause(ref, f"All pods of {ref.title} have finished or are terminating.")
         return
@@ -192,32 +198,33 @@ def _explain_missing_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]
 def _check_target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause | None:
     """Return the cause if the pods of a Service do not seem to listen on a port's targetPort.
 
-    There are three cases, in this order. The targetPort is a name that no pod declares. Or it is a
-    number that no pod declares, while a declared port is unused (`is_suspect`). Or the proxy cannot
-    connect to any of the pods (`is_refused`).
+    There are three cases, in this order:
+
+    1. The targetPort is a name that no pod declares.
+    2. It is a number that no pod declares, while a declared port is unused.
+    3. The proxy cannot connect to any of the pods.
     """
     if service.spec.cluster_ip == "None":  # clients connect to the pods themselves
         return None
     ref = Ref.of(service)
     target = port.target_port or port.port
-    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
-    routes = [route for route in routes if route.port_name == port.name and route.backend_count]
-    is_refused = any(not route.healthy_backend_count for route in routes)
+    all_pods_refuse = _do_all_pods_refuse(inquiry, ref, port)
     pod = next(inquiry.snapshot.pods_behind(service))
     declared = [pod_port for pod_port in _declared_ports(pod) if pod_port.protocol == port.protocol]
-    is_suspect = not _serves_target_port(pod, port) and _leaves_port_unused(inquiry, pod, declared)
-    if not (is_suspect or is_refused or isinstance(target, str)):
+    pod_serves_it = _serves_target_port(pod, port)
+    seems_mistyped = not pod_serves_it and _leaves_port_unused(inquiry, pod, declared)
+    if not (seems_mistyped or all_pods_refuse or isinstance(target, str)):
         return None
-    is_declared = any(
+    some_pod_serves_it = any(
         _serves_target_port(sample, port) for sample in _sample_pods(inquiry, service)
     )
-    if is_declared and not is_refused:
+    if some_pod_serves_it and not all_pods_refuse:
         return None
     evidence = [_describe_ports(declared, port.protocol)]
     report_after = creation_time(service) + APPLY_GRACE
     advice = "Set targetPort to the port that the pods listen on"
-    next_steps = steps.kubectl(advice, "edit", ref, field=_PORTS)
-    if isinstance(target, str) and not is_declared:
+    next_steps = steps.kubectl(advice, "edit", ref, field=_PORTS_FIELD)
+    if isinstance(target, str) and not some_pod_serves_it:
         summary = f'{ref.title} has targetPort "{target}", but its pods have no port of that name.'
         return Cause(
             reason="WrongTargetPort",
@@ -228,10 +235,10 @@ def _check_target_port(inquiry: Inquiry, service: Service, port: ServicePort) ->
             report_after=report_after,
         )
     severity: Severity = WARNING
-    if is_refused:
+    if all_pods_refuse:
         severity = ERROR
         evidence.append("The proxy's last connection to each of the pods failed.")
-    if is_suspect and not is_declared:
+    if seems_mistyped and not some_pod_serves_it:
         summary = f"{ref.title} has targetPort {target}, which its pods do not declare."
         return Cause(
             reason="WrongTargetPort",
@@ -242,11 +249,11 @@ def _check_target_port(inquiry: Inquiry, service: Service, port: ServicePort) ->
             severity=severity,
             report_after=report_after,
         )
-    if not is_refused:
+    if not all_pods_refuse:
         return None
     summary = f"The pods of {ref.title} do not accept connections on targetPort {target}."
     advice = "Make the pods listen on that port at 0.0.0.0, or correct targetPort"
-    next_steps = steps.kubectl(advice, "edit", ref, field=_PORTS)
+    next_steps = steps.kubectl(advice, "edit", ref, field=_PORTS_FIELD)
     return Cause(
         reason="ConnectionRefused",
         summary=summary,
@@ -256,6 +263,16 @@ def _check_target_port(inquiry: Inquiry, service: Service, port: ServicePort) ->
         severity=WARNING,
         report_after=report_after,
         fallback_for=ref,
+    )
+
+
+def _do_all_pods_refuse(inquiry: Inquiry, service: Ref, port: ServicePort) -> bool:
+    """Return whether a listener of the proxy for this port has backends, but no healthy one."""
+    listeners = inquiry.snapshot.listeners.get(f"{service.namespace}/{service.name}", ())
+    return any(
+        listener.backend_count and not listener.healthy_backend_count
+        for listener in listeners
+        if listener.port_name == port.name
     )
 
 
@@ -285,9 +302,9 @@ def _leaves_port_unused(inquiry: Inquiry, pod: Pod, declared: list[ContainerPort
     """
     if not declared or not all(container.ports for container in pod.spec.containers):
         return False
-    services = inquiry.snapshot.services_of(pod.metadata.namespace, pod.metadata.labels)
+    services = inquiry.snapshot.services_selecting(pod.metadata.namespace, pod.metadata.labels)
     targets = {port.target_port or port.port for service in services for port in service.spec.ports}
-    return any(not {port.container_port, port.name} & targets for port in declared)
+    return any(targets.isdisjoint((port.container_port, port.name)) for port in declared)
 
 
 def _containers_and_sidecars(pod: Pod) -> Iterator[Container]:

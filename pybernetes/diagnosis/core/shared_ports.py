@@ -20,12 +20,12 @@ from .findings import Finding, LogRequest, Ref
 from .inquiry import Cause, Inquiry, clamp_time
 from .probes import ContainerRun
 
-START_MAX: Final = timedelta(seconds=30)
+FAILED_START_DURATION_MAX: Final = timedelta(seconds=30)
 """A container that ran for longer than this is assumed to have exited for another reason."""
-_OWN_EXIT_CODES: Final = frozenset((*range(1, 126), 255))
+_PROGRAM_EXIT_CODES: Final = frozenset((*range(1, 126), 255))
 """The exit codes that come from a program, and not from a signal or a shell."""
 _IN_USE: Final = re.compile(r"address (already )?in use|EADDRINUSE", re.IGNORECASE)
-_SHARING: Final = (
+_SHARED_PORTS_EXPLANATION: Final = (
     "With hostNetwork, the nodes of one machine share its ports: only one pod can listen on 0.0.0.0"
     " at a port, and no program of the host may have it."
 )
@@ -46,24 +46,30 @@ class _PortHolder(NamedTuple):
     node: str
 
 
-def check(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> Cause | None:
+def check(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
+) -> Cause | None:
     """Return the cause if a container failed at once while another node's pod had its port.
 
     Readiness does not count, because the other pod answers this one's probes.
     """
-    has_failed = end.reason == "Error" and end.exit_code in _OWN_EXIT_CODES
-    if not (run.pod.spec.host_network and has_failed and probes.run_duration(end) <= START_MAX):
+    has_failed = termination.reason == "Error" and termination.exit_code in _PROGRAM_EXIT_CODES
+    if not (
+        run.pod.spec.host_network
+        and has_failed
+        and probes.run_duration(termination) <= FAILED_START_DURATION_MAX
+    ):
         return None
-    holder = min(_holders(inquiry, run, end), default=None)
+    holder = min(_port_holders(inquiry, run, termination), default=None)
     if holder is None:
         return None
     number, protocol = holder.port
     ref = Ref.of(run.pod)
     summary = (
-        f"{run.title} exits with code {end.exit_code}; a hostNetwork pod on another node of its"
-        f" machine has the same port, {number}/{protocol}."
+        f"{run.title} exits with code {termination.exit_code}; a hostNetwork pod on another node"
+        f" of its machine has the same port, {number}/{protocol}."
     )
-    evidence = [f"{holder.pod} has that port on node {holder.node}.", _SHARING]
+    evidence = [f"{holder.pod} has that port on node {holder.node}.", _SHARED_PORTS_EXPLANATION]
     if run.status.ready:
         evidence.append("The pod looks ready, but the other pod may be answering its probes.")
     is_running = run.status.state.running is not None
@@ -88,20 +94,20 @@ def with_hint(finding: Finding) -> Finding:
     # `wants_log` is the request with which the lines in `finding.log` were fetched.
     is_on_host = finding.wants_log is not None and finding.wants_log.has_host_network
     if is_on_host and any(map(_IN_USE.search, finding.log)):
-        return steps.with_cause(finding, _SHARING, steps.advise(_ADVICE))
+        return steps.with_cause(finding, _SHARED_PORTS_EXPLANATION, steps.advise(_ADVICE))
     return finding
 
 
-def _holders(
-    inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated
+def _port_holders(
+    inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
 ) -> Iterator[_PortHolder]:
     """Yield the pods on neighboring nodes that had one of a container's ports when it exited."""
     wanted = _ports(run.container)
-    for node in _neighbors(inquiry, run.pod.spec.node_name):
+    for node in _other_nodes_on_machine(inquiry, run.pod.spec.node_name):
         for pod in inquiry.snapshot.pods_on(node):
             use_own_addresses = _is_given_node_ip(run.pod) and _is_given_node_ip(pod)
             if pod.spec.host_network and not use_own_addresses:
-                shared = wanted & _ports_held_at(pod, end)
+                shared = wanted & _ports_held_at(pod, termination)
                 yield from (_PortHolder(port, Ref.of(pod), node) for port in shared)
 
 
@@ -120,13 +126,13 @@ def _is_given_node_ip(pod: Pod) -> bool:
     return False
 
 
-def _ports_held_at(pod: Pod, end: ContainerStateTerminated) -> set[Port]:
-    """Return the ports of a pod's running containers that had started by the time of `end`."""
+def _ports_held_at(pod: Pod, termination: ContainerStateTerminated) -> set[Port]:
+    """Return the ports of a pod's running containers that had started by the time of an exit."""
     running = {
         status.name
         for status in pod.status.container_statuses
         if status.state.running is not None
-        and clamp_time(status.state.running.started_at) <= clamp_time(end.finished_at)
+        and clamp_time(status.state.running.started_at) <= clamp_time(termination.finished_at)
     }
     return {
         port
@@ -140,7 +146,7 @@ def _ports(container: Container) -> set[Port]:
     return {(port.container_port, port.protocol or "TCP") for port in container.ports}
 
 
-def _neighbors(inquiry: Inquiry, name: str) -> list[str]:
+def _other_nodes_on_machine(inquiry: Inquiry, name: str) -> list[str]:
     """Return the other nodes of a node's machine."""
     node = inquiry.snapshot.get(Node, "", name)
     if node is None or not node.status.node_info.boot_id:

@@ -8,9 +8,9 @@ A rule that needs an object of another kind records a `Lookup`. The caller may t
 object, and run the rules again.
 """
 
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 import msgspec
 
@@ -76,6 +76,30 @@ BY_RESOURCE: Final = {resource_name(kind.resource): kind for kind in KINDS}
 BY_KIND: Final = {(kind.resource.api_version, kind.resource.kind): kind for kind in KINDS}
 LOOKUPS_MAX: Final = 50
 """How many lookups one snapshot records; each costs at least a request."""
+_ALL_NAMESPACES: Final = ""
+
+_Namespace = str
+_Name = str
+_Uid = str
+_KindName = str
+_LabelKey = str
+_LabelValue = str
+_ObjectKey = tuple[type[Any], _Namespace, _Name]
+_LabelIndex = Literal["pods with label", "workloads with template label"]
+_IndexKey = (
+    type[Any]  # all objects of a kind
+    | tuple[type[Any], _Namespace]  # those in one namespace
+    | tuple[Literal["owned by"], _Uid]
+    | tuple[Literal["pods on node"], _Name]
+    | tuple[Literal["pods using PVC"], _Namespace, _Name]
+    | tuple[Literal["routes to Service"], _Namespace, _Name]
+    | tuple[Literal["events about"], _KindName, _Namespace, _Name]
+    | tuple[Literal["Services selecting"], _Namespace, _LabelKey, _LabelValue]
+    | tuple[_LabelIndex, _Namespace, _LabelKey, _LabelValue]
+    | Literal["suspect pods", "events about pods", "terminating"]
+)
+"""The name of one group of objects, such as `("pods on node", "node-1")`."""
+_EMPTY_INDEX: Final[Mapping[_ObjectKey, Any]] = {}
 
 
 class Lookup(NamedTuple):
@@ -84,11 +108,11 @@ class Lookup(NamedTuple):
     ref: Ref
     """The object to read. A reference without a name stands for all objects of its resource."""
     metadata_only: bool = False
-    dependents_of: str = ""
-    """If set, this is the UID of `ref`, and the lookup reads the custom resources that it owns."""
+    owner_uid: str = ""
+    """The UID of `ref`. If it is set, the lookup reads the custom resources that `ref` owns."""
 
 
-class RouteReport(NamedTuple):
+class ListenerReport(NamedTuple):
     """The proxy's report on one address of a Service port. See protos/pybernetes/rpc/routes."""
 
     port_name: str
@@ -112,10 +136,11 @@ class SyncError(NamedTuple):
 class SecretContent(NamedTuple):
     """What the Ingress controller uses of a Secret."""
 
-    certificate: TlsSecret | str
-    """The certificate, or why the Secret cannot be used for TLS."""
     data: Mapping[str, bytes] | None = None
     """None if the Secret does not exist."""
+    certificate: TlsSecret | None = None
+    tls_error: str = ""
+    """Why the Secret has no usable certificate."""
 
 
 class WebhookFailure(NamedTuple):
@@ -137,68 +162,69 @@ class Snapshot:
     def __init__(self) -> None:
         self.can_resize_nodes = True
         """Whether the rules may advise `pybernetes up` to enlarge or add nodes."""
-        self.routes: Mapping[str, Sequence[RouteReport]] = {}
-        """Optional proxy route reports, keyed by the Service's `namespace/name`."""
+        self.listeners: Mapping[str, Sequence[ListenerReport]] = {}
+        """The proxy's listeners by their Service's `namespace/name`, if the proxy was asked."""
         self.sync_errors: Sequence[SyncError] = ()
-        """Optional sync errors reported by the controllers."""
+        """The controllers' errors, if the controllers were asked."""
         self.webhook_failures: Sequence[WebhookFailure] = ()
         self.secrets: Mapping[tuple[str, str], SecretContent] = {}
-        """The Secrets of Ingresses that have been read, by namespace and name."""
-        self.unread_secrets: Collection[tuple[str, str]] = set()
-        """The Secrets of Ingresses that could not be read."""
-        self.unreadable: set[str] = set()
+        """The Secrets that Ingresses refer to, by namespace and name."""
+        self.secrets_not_fetched: Collection[tuple[str, str]] = set()
+        """Those that are left out of `secrets`, because of an error or a limit."""
+        self.unreadable_resources: set[str] = set()
         """The resources that the caller may not list."""
         self.lookups: dict[Lookup, Mapping[Ref, Json] | None] = {}
         """The result of each lookup that a rule has asked for; None until the caller reads it."""
-        self._read: set[tuple[type[Any], str]] = set()
-        """The kinds that were read completely, each with the namespace, or with "" for all."""
-        self._kinds = dict(BY_RESOURCE)
-        """The class of each resource name. Kinds outside KINDS are added as they appear."""
-        self._indexes: dict[object, dict[Hashable, Any]] = {}
-        """For each index key, the objects that are listed under it, by type, namespace and name.
+        self._fully_listed: set[tuple[type[Any], _Namespace]] = set()
+        self._kind_by_resource = dict(BY_RESOURCE)
+        """Kinds outside KINDS are added as they appear."""
+        self._indexes: dict[_IndexKey, dict[_ObjectKey, Any]] = {}
 
-        An object is listed under many keys, which `_indexes_of` computes. For example, a pod is
-        under `Pod`, `(Pod, "default")`, `("node", "node-1")` and, if unhealthy, `"suspect"`.
-        """
-
-    def mark_read(self, kind: type[Any], namespace: str = "") -> None:
+    def mark_read(self, kind: type[Any], namespace: str = _ALL_NAMESPACES) -> None:
         """Record that all objects of a kind have been added: of one namespace, or of all.
 
         Until then no rule reports an object of that kind as missing.
         """
-        self._kinds[resource_name(kind.resource)] = kind
-        self._read.add((kind, namespace if kind.resource.namespaced else ""))
-        self.unreadable.discard(resource_name(kind.resource))
+        self._kind_by_resource[resource_name(kind.resource)] = kind
+        self._fully_listed.add((kind, namespace if kind.resource.namespaced else _ALL_NAMESPACES))
+        self.unreadable_resources.discard(resource_name(kind.resource))
 
     def mark_unreadable(self, kind: type[Any]) -> None:
         """Record that the caller may not list a kind."""
-        self._read = {(other, namespace) for other, namespace in self._read if other is not kind}
-        self.unreadable.add(resource_name(kind.resource))
+        self._fully_listed = {
+            (listed_kind, namespace)
+            for listed_kind, namespace in self._fully_listed
+            if listed_kind is not kind
+        }
+        self.unreadable_resources.add(resource_name(kind.resource))
 
-    def has_read(self, kind: type[Any], namespace: str = "") -> bool:
+    def has_read(self, kind: type[Any], namespace: str = _ALL_NAMESPACES) -> bool:
         """Return whether the snapshot has all objects of a kind, in this namespace or in all."""
-        return (kind, "") in self._read or (kind, namespace) in self._read
+        return (kind, _ALL_NAMESPACES) in self._fully_listed or (
+            kind,
+            namespace,
+        ) in self._fully_listed
 
     def put(self, obj: Object) -> None:
         """Add or replace an object."""
         self.remove(obj)
-        key = _key(obj)
+        object_key = _object_key(obj)
         if isinstance(obj, GatewayObject):
-            self._kinds[resource_name(obj.resource)] = type(obj)
-        for index in _indexes_of(obj):
-            self._indexes.setdefault(index, {})[key] = obj
+            self._kind_by_resource[resource_name(obj.resource)] = type(obj)
+        for index_key in _index_keys_of(obj):
+            self._indexes.setdefault(index_key, {})[object_key] = obj
 
     def remove(self, obj: Object) -> None:
         """Remove the object of that kind and name, if there is one."""
-        key = _key(obj)
-        old = self._indexes.get(type(obj), _EMPTY_INDEX).get(key)
+        object_key = _object_key(obj)
+        old = self._indexes.get(type(obj), _EMPTY_INDEX).get(object_key)
         if old is None:
             return
-        for index in _indexes_of(old):
-            members = self._indexes.get(index, {})
-            members.pop(key, None)
+        for index_key in _index_keys_of(old):
+            members = self._indexes.get(index_key, {})
+            members.pop(object_key, None)
             if not members:
-                self._indexes.pop(index, None)
+                self._indexes.pop(index_key, None)
 
     def get(self, kind: type[T], namespace: str, name: str) -> T | None:
         """Return one object. The namespace of a cluster-scoped one is empty."""
@@ -206,7 +232,7 @@ class Snapshot:
 
     def find(self, ref: Ref) -> Any:
         """Return the object that `ref` names, or None."""
-        kind = self._kinds.get(ref.resource)
+        kind = self._kind_by_resource.get(ref.resource)
         return self.get(kind, ref.namespace, ref.name) if kind else None
 
     def look_up(self, lookup: Lookup) -> Mapping[Ref, Json]:
@@ -218,26 +244,24 @@ class Snapshot:
             self.lookups.setdefault(lookup, None)
         return self.lookups.get(lookup) or {}
 
-    def is_missing(self, kind: type[Any], namespace: str, name: str) -> bool:
-        """Return whether an object is known not to exist."""
-        return self.has_read(kind, namespace) and self.get(kind, namespace, name) is None
+    def is_known_missing(self, ref: Ref) -> bool:
+        """Return whether an object's kind was listed completely, and the object was not there."""
+        kind = self._kind_by_resource.get(ref.resource)
+        if kind is None or not self.has_read(kind, ref.namespace):
+            return False
+        return self.get(kind, ref.namespace, ref.name) is None
 
-    def is_absent(self, ref: Ref) -> bool:
-        """Like `is_missing`, for a reference."""
-        kind = self._kinds.get(ref.resource)
-        return kind is not None and self.is_missing(kind, ref.namespace, ref.name)
-
-    def list(self, kind: type[T], namespace: str = "") -> Collection[T]:
+    def list(self, kind: type[T], namespace: str = _ALL_NAMESPACES) -> Collection[T]:
         """Return the objects of a kind in one namespace, or in all, in no particular order."""
         return self._members((kind, namespace) if namespace else kind)
 
     def owned_by(self, owner: Object) -> Collection[Any]:
         """Return the objects that have an owner reference to `owner`."""
-        return self.dependents_of(owner.metadata.uid)
+        return self.owned_by_uid(owner.metadata.uid)
 
-    def dependents_of(self, uid: str) -> Collection[Any]:
-        """Like `owned_by`, for an owner that need not be in the snapshot."""
-        return self._members(("owner", uid))
+    def owned_by_uid(self, uid: str) -> Collection[Any]:
+        """Return the objects that have an owner reference with this UID."""
+        return self._members(("owned by", uid))
 
     def controller_of(self, obj: Object) -> Any:
         """Return the owner that controls an object, or None if it is not in the snapshot."""
@@ -253,16 +277,16 @@ class Snapshot:
 
     def pods_on(self, node: str) -> Collection[Pod]:
         """Return the pods that are bound to a node."""
-        return self._members(("node", node))
+        return self._members(("pods on node", node))
 
     def pods_using(self, namespace: str, claim: str) -> Collection[Pod]:
         """Return the pods that mount a PVC."""
-        return self._members(("claim", namespace, claim))
+        return self._members(("pods using PVC", namespace, claim))
 
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Pod]:
         """Yield the pods that have all these labels; none if the selector is empty."""
         required = selector.items()
-        pods = self._with_rarest_label("label", namespace, selector)
+        pods = self._with_rarest_label("pods with label", namespace, selector)
         return (pod for pod in pods if required <= pod.metadata.labels.items())
 
     def pods_behind(self, service: Service) -> Iterator[Pod]:
@@ -275,63 +299,63 @@ class Snapshot:
     def workloads_for(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Any]:
         """Yield the workloads whose pod template has all these labels."""
         required = selector.items()
-        candidates = self._with_rarest_label("template", namespace, selector)
+        candidates = self._with_rarest_label("workloads with template label", namespace, selector)
         return (
             workload
             for workload in candidates
             if required <= template_of(workload).metadata.labels.items()
         )
 
-    def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
+    def services_selecting(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
         """Yield the Services that select pods with these labels."""
-        for pair in labels.items():
-            for service in self._members(("selector", namespace, *pair)):
+        for key, value in labels.items():
+            for service in self._members(("Services selecting", namespace, key, value)):
                 if service.spec.selector.items() <= labels.items():
                     yield service
 
     def gateway_objects(self) -> Collection[GatewayObject]:
-        """Return the Gateways and the routes."""
+        """Return the Gateways, and the Gateway API's routes, such as HTTPRoutes."""
         return self._members(GatewayObject)
 
     def routes_to(self, service: Service) -> Collection[Ingress | GatewayObject]:
-        """Return the Ingresses and the routes that have a Service as a backend."""
-        return self._members(("backend", service.metadata.namespace, service.metadata.name))
+        """Return the Ingresses and Gateway API routes that have a Service as a backend."""
+        return self._members(
+            ("routes to Service", service.metadata.namespace, service.metadata.name)
+        )
 
     def events_of(self, ref: Ref) -> Collection[Event]:
         """Return the events about the objects that have or had this name."""
-        return self._members(("events", ref.kind, ref.namespace, ref.name))
+        return self._members(("events about", ref.kind, ref.namespace, ref.name))
 
     def warned_pods(self) -> Iterator[Pod]:
         """Yield the pods that look healthy but have a Warning event."""
-        involved = (event.involved_object for event in self._members("pod events"))
-        for namespace, name in dict.fromkeys((ref.namespace, ref.name) for ref in involved):
-            if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):
+        involved = (event.involved_object for event in self._members("events about pods"))
+        unique_names = dict.fromkeys((subject.namespace, subject.name) for subject in involved)
+        for namespace, name in unique_names:
+            pod = self.get(Pod, namespace, name)
+            if pod is not None and is_plainly_healthy(pod):
                 yield pod
 
     def suspect_pods(self) -> Collection[Pod]:
         """Return the pods for which `is_plainly_healthy` is false."""
-        return self._members("suspect")
+        return self._members("suspect pods")
 
     def terminating(self) -> Collection[Any]:
         """Return the objects that have a deletion timestamp."""
         return self._members("terminating")
 
     def _with_rarest_label(
-        self, index: str, namespace: str, selector: Mapping[str, str]
+        self, index: _LabelIndex, namespace: str, selector: Mapping[str, str]
     ) -> Collection[Any]:
         """Return the objects that have the selector's rarest label.
 
-        Every object that matches the whole selector is among them. `index` is "label" to search
-        pods, or "template" to search workloads.
+        Every object that matches the whole selector is among them.
         """
         groups = (self._members((index, namespace, *label)) for label in selector.items())
         return min(groups, key=len, default=())
 
-    def _members(self, index: object) -> Collection[Any]:
-        return self._indexes.get(index, _EMPTY_INDEX).values()
-
-
-_EMPTY_INDEX: Final[Mapping[Hashable, Any]] = {}
+    def _members(self, index_key: _IndexKey) -> Collection[Any]:
+        return self._indexes.get(index_key, _EMPTY_INDEX).values()
 
 
 def controller_reference(obj: Object) -> OwnerReference | None:
@@ -377,39 +401,47 @@ def backends_of(ingress: Ingress) -> Iterator[IngressServiceBackend]:
             yield backend.service
 
 
-def _key(obj: Object) -> tuple[type[Any], str, str]:
+def _object_key(obj: Object) -> _ObjectKey:
     return type(obj), obj.metadata.namespace, obj.metadata.name
 
 
-def _indexes_of(obj: Object) -> Iterable[Hashable]:
+def _index_keys_of(obj: Object) -> Iterable[_IndexKey]:
     """Return the keys of all indexes in which an object is listed."""
     meta = obj.metadata
     namespace = meta.namespace
-    index_keys: list[Hashable] = [type(obj), (type(obj), namespace)]
-    index_keys += [("owner", owner.uid) for owner in meta.owner_references]
+    index_keys: list[_IndexKey] = [type(obj), (type(obj), namespace)]
+    index_keys += [("owned by", owner.uid) for owner in meta.owner_references]
     if meta.deletion_timestamp is not None:
         index_keys.append("terminating")
     if isinstance(obj, Pod):
-        index_keys.append(("node", obj.spec.node_name))
-        index_keys += [("label", namespace, key, value) for key, value in meta.labels.items()]
-        index_keys += [("claim", namespace, claim) for claim in claims_of(obj)]
+        index_keys.append(("pods on node", obj.spec.node_name))
+        index_keys += [
+            ("pods with label", namespace, key, value) for key, value in meta.labels.items()
+        ]
+        index_keys += [("pods using PVC", namespace, claim) for claim in claims_of(obj)]
         if not is_plainly_healthy(obj):
-            index_keys.append("suspect")
+            index_keys.append("suspect pods")
     elif isinstance(obj, Service) and obj.spec.selector:
         # One label is enough, because a pod that matches has all labels of the selector.
-        index_keys.append(("selector", namespace, *min(obj.spec.selector.items())))
+        first_label = min(obj.spec.selector.items())
+        index_keys.append(("Services selecting", namespace, *first_label))
     elif isinstance(obj, Event):
         involved = obj.involved_object
-        index_keys.append(("events", involved.kind, involved.namespace, involved.name))
+        index_keys.append(("events about", involved.kind, involved.namespace, involved.name))
         if involved.kind == "Pod":
-            index_keys.append("pod events")
+            index_keys.append("events about pods")
     elif isinstance(obj, Ingress):
-        index_keys += [("backend", namespace, backend.name) for backend in backends_of(obj)]
+        index_keys += [
+            ("routes to Service", namespace, backend.name) for backend in backends_of(obj)
+        ]
     elif isinstance(obj, GatewayObject):
         index_keys.append(GatewayObject)
-        index_keys += [("backend", *service) for service in gateway_objects.services_of(obj)]
+        index_keys += [
+            ("routes to Service", *service) for service in gateway_objects.backend_services_of(obj)
+        ]
     elif isinstance(obj, WORKLOADS):
         index_keys += [
-            ("template", namespace, *label) for label in template_of(obj).metadata.labels.items()
+            ("workloads with template label", namespace, *label)
+            for label in template_of(obj).metadata.labels.items()
         ]
     return index_keys

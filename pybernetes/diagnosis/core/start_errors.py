@@ -29,22 +29,23 @@ from .probes import ContainerRun
 
 # The messages that these patterns parse are worded as the kubelet's, runc's or a registry's.
 _MISSING_OBJECT: Final = re.compile(r'\b(?P<kind>configmap|secret)s? "(?P<name>[^"]+)" not found')
-_MISSING_KEY: Final = re.compile(
+_MISSING_ENV_KEY: Final = re.compile(
     r"couldn't find key (?P<key>\S+) in (?P<kind>ConfigMap|Secret) [^/]+/(?P<name>\S+)"
 )
-"""The message for a missing key that an environment variable refers to."""
-_MISSING_ITEM: Final = re.compile(
+_MISSING_VOLUME_KEY: Final = re.compile(
     r'volume "(?P<volume>[^"]+)" : .*non-existent (?P<kind>config|secret) key: (?P<key>\S+)'
 )
-"""The message for a missing key that a volume's `items` list."""
-_BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
+_PULL_BACK_OFF_PREFIX: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
 _RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
 _NO_PROGRAM: Final = re.compile(r"no such file|executable file not found", re.IGNORECASE)
 
 _PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName")
-_LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
-_NO_IMAGES: Final = (diagnosed_messages.NO_IMAGE_COMMAND, diagnosed_messages.NO_IMAGE_VOLUMES)
+_LOGIN_EVENT_REASONS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
+_IMAGELESS_NODE_PHRASES: Final = (
+    diagnosed_messages.NO_IMAGE_COMMAND,
+    diagnosed_messages.NO_IMAGE_VOLUMES,
+)
 """Phrases from a node that runs pods without their images."""
 
 
@@ -85,7 +86,7 @@ def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> C
             next_steps=next_steps,
             report_after=report_after,
         )
-    if any(phrase in message for phrase in _NO_IMAGES):
+    if any(phrase in message for phrase in _IMAGELESS_NODE_PHRASES):
         next_steps = steps.on_host("Run pods on their images", host_restrictions.USE_FULL)
     elif message.endswith(host_restrictions.NOEXEC_MOUNT):
         next_steps = steps.on_host(
@@ -108,9 +109,9 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     if match := _MISSING_OBJECT.search(message):
         kind, name = match.group("kind", "name")
         key = ""
-    elif match := _MISSING_KEY.search(message):
+    elif match := _MISSING_ENV_KEY.search(message):
         kind, name, key = match.group("kind", "name", "key")
-    elif match := _MISSING_ITEM.search(message):
+    elif match := _MISSING_VOLUME_KEY.search(message):
         kind, key = match.group("kind", "key")
         name = _volume_source_name(pod, match["volume"], kind, key)
         if not name:
@@ -153,8 +154,8 @@ def _required_keys(pod: Pod, source: Ref) -> list[str]:
     for kind, name, use in pod_configuration.references(pod.spec):
         if (kind, name) == (source.kind, source.name) and not use.optional:
             # A volume lists its keys as items, `valueFrom` has one key, and `envFrom` has none.
-            items = getattr(use, "items", [use])
-            keys.update(item.key for item in items if hasattr(item, "key"))
+            key_selectors = getattr(use, "items", [use])
+            keys.update(selector.key for selector in key_selectors if hasattr(selector, "key"))
     return sorted(keys)
 
 
@@ -200,9 +201,12 @@ def check_needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
 def _pull_failure(inquiry: Inquiry, run: ContainerRun, message: str) -> Cause:
     """Return the cause for a container whose image cannot be pulled."""
     pod = run.pod
-    login_events = inquiry.warning_events(pod, *_LOGIN_EVENTS)[:1]
+    login_events = inquiry.warning_events(pod, *_LOGIN_EVENT_REASONS)[:1]
     mirror_events = inquiry.warning_events(pod, "RegistryMirrorIgnored")[:1]
-    evidence = [_BACK_OFF.sub("", message), *map(message_of, login_events + mirror_events)]
+    evidence = [
+        _PULL_BACK_OFF_PREFIX.sub("", message),
+        *map(message_of, login_events + mirror_events),
+    ]
     problem = f'{run.title} cannot pull image "{run.container.image}"'
     if _RATE_LIMIT.search(message):
         problem += ": the registry's rate limit is reached (429)"

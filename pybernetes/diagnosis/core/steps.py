@@ -26,7 +26,7 @@ GATES: Final = ("spec", "schedulingGates")
 
 ROLLS_PODS: Final = "replaces the {kind}'s pods"
 _READ_ONLY_VERBS: Final = ("describe", "get", "logs")
-_EFFECTS: Final[dict[str, tuple[Field, str]]] = {
+_FIELD_AND_HARM_BY_VERB: Final[dict[str, tuple[Field, str]]] = {
     "rollout resume": (PAUSED, ROLLS_PODS),
     "rollout undo": (CONTAINERS, ROLLS_PODS),
     "scale": (REPLICAS, ""),
@@ -34,7 +34,6 @@ _EFFECTS: Final[dict[str, tuple[Field, str]]] = {
     "set selector": (("spec", "selector"), ""),
     "uncordon": (("spec", "unschedulable"), ""),
 }
-"""The field that a verb changes, and its harm."""
 _BUILT_IN_GROUPS: Final = (
     "",
     "apps",
@@ -88,7 +87,7 @@ def kubectl(advice: str, verb: str, ref: Ref, *arguments: str, field: Field = SP
 
     `field` is the field that the command changes, unless the verb implies one or only reads.
     """
-    field, harm = _EFFECTS.get(verb, (field, ""))
+    field, harm = _FIELD_AND_HARM_BY_VERB.get(verb, (field, ""))
     target = None if verb in _READ_ONLY_VERBS else ref
     command = kubectl_command(verb, ref, *arguments)
     return (Step(advice, command, target=target, field=field, harm=harm.format(kind=ref.kind)),)

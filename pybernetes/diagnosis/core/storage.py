@@ -67,14 +67,15 @@ def _check_unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cau
     ref = Ref.of(pvc)
     report_after = creation_time(pvc) + APPLY_GRACE
     volume = pvc.spec.volume_name
+    volume_ref = Ref.to(PersistentVolume.resource, "", volume)
     class_name = volumes.class_of(pvc)
     if pvc.status.phase == "Lost":
         summary = f'PVC "{ref.name}" has lost its PersistentVolume "{volume}".'
         next_steps = steps.kubectl("Restore the PersistentVolume", "describe", ref)
         next_steps += _advise_recreating(ref, "for a new, empty volume")
         yield Cause(reason="ClaimLost", summary=summary, chain=(ref,), next_steps=next_steps)
-    elif volume and snapshot.is_missing(PersistentVolume, "", volume):
-        chain = (ref, Ref.to(PersistentVolume.resource, "", volume))
+    elif volume and snapshot.is_known_missing(volume_ref):
+        chain = (ref, volume_ref)
         summary = f'PersistentVolume "{volume}" does not exist.'
         next_steps = steps.advise("Create the PersistentVolume") + _advise_recreating(
             ref, "without volumeName"
@@ -131,7 +132,7 @@ def _local_class_manifest(name: str) -> str:
 def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> bool:
     """Return whether a PVC's StorageClass is missing. If classes were not read, events decide."""
     if inquiry.snapshot.has_read(StorageClass):
-        return inquiry.snapshot.is_missing(StorageClass, "", name)
+        return inquiry.snapshot.is_known_missing(Ref.to(StorageClass.resource, "", name))
     newest = inquiry.warning_events(pvc, *_FAILURE_REASONS)[:1]
     return any(event.message.endswith(f'"{name}" not found') for event in newest)
 
@@ -145,7 +146,7 @@ def _check_pending(
     since = creation_time(pvc)
     messages = map(message_of, inquiry.warning_events(pvc, *_FAILURE_REASONS))
     # An event about a missing StorageClass is outdated here, since the caller has ruled that out.
-    failures = [message for message in messages if not message.startswith("storageclass.")][:1]
+    failures = [message for message in messages if not message.startswith("storageclass.")]
     may_wait_for_consumer = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
     if class_name and may_wait_for_consumer and not pvc.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
@@ -174,7 +175,7 @@ def _check_pending(
         reason="UnboundPersistentVolumeClaim",
         summary=summary,
         chain=(ref,),
-        evidence=failures,
+        evidence=failures[:1],
         next_steps=next_steps,
         report_after=report_after,
     )

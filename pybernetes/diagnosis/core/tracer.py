@@ -25,18 +25,20 @@ from .findings import Finding
 from .inquiry import Inquiry
 from .steps import Steps
 
-_WORD: Final = r"(?<![\w/.-])"
+_WORD_START: Final = r"(?<![\w/.-])"
 """The start of a word that is not part of a path."""
 _DENIED: Final = r".*(not permitted|permission denied|must be (root|superuser))"
-_LIMITS: Final = {
+_LOG_PATTERN_BY_LIMIT: Final = {
     # For example "must be run as PID 1".
     "is not PID 1": r"(must|only|to) (be |run )+(as )?pid ?1\b|explicit --user argument required",
     "cannot use io_uring": r"io_uring.*(not implemented|ENOSYS)",
     # For example "mount: /mnt: permission denied".
-    "cannot mount or unshare": rf"{_WORD}(u?mount|unshare|setns|pivot_root)([:(]| failed){_DENIED}",
+    "cannot mount or unshare": (
+        rf"{_WORD_START}(u?mount|unshare|setns|pivot_root)([:(]| failed){_DENIED}"
+    ),
     # For example "RTNETLINK answers: Operation not permitted".
     "cannot change the network or its hostname": (
-        rf"{_WORD}(ip6?tables(-\w+)?|RTNETLINK|sethostname)[:( ]{_DENIED}"
+        rf"{_WORD_START}(ip6?tables(-\w+)?|RTNETLINK|sethostname)[:( ]{_DENIED}"
     ),
 }
 """What a traced container cannot do, each with a pattern for the errors that programs then log."""
@@ -84,7 +86,7 @@ def with_log(finding: Finding, log: Sequence[str]) -> Finding:
     if traced_because is None:
         return finding
     text = "\n".join(log)
-    for limit, pattern in _LIMITS.items():
+    for limit, pattern in _LOG_PATTERN_BY_LIMIT.items():
         if re.search(pattern, text, re.IGNORECASE):
             cause = f"It {limit}: it runs under a tracer, because {traced_because.cause}."
             return steps.with_cause(finding, cause, steps_to_avoid_tracer(traced_because))

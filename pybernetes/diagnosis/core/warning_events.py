@@ -53,8 +53,13 @@ _REASONS_WITH_RULES: Final = frozenset(
         "ImageArchitectureMismatch",
     }
 )
-_HARMLESS: Final = ("DNSConfigForming", "NoMountPropagation", "ProbeWarning", "UnsupportedSchedule")
-_RECORDED_ONCE: Final = frozenset(
+_HARMLESS_REASONS: Final = (
+    "DNSConfigForming",
+    "NoMountPropagation",
+    "ProbeWarning",
+    "UnsupportedSchedule",
+)
+_RARELY_REPEATED_REASONS: Final = frozenset(
     {
         "FailedListen",
         "InconsistentService",
@@ -81,41 +86,43 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
     if ref.kind == "Pod" and obj.status.phase in ("Succeeded", "Failed"):
         return
     yield from _summarize_events(
-        ref, (event for event in events if _is_current(inquiry, event, obj))
+        ref, (event for event in events if _is_current_warning(inquiry, event, obj))
     )
 
 
-def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
+def _is_current_warning(inquiry: Inquiry, event: Event, obj: Any) -> bool:
     """Return whether an event warns of a remaining problem that no other rule covers."""
     involved = event.involved_object
     meta = obj.metadata
     if event.type != "Warning" or involved.uid not in ("", meta.uid):
         return False
-    if event.reason in _REASONS_WITH_RULES or event.reason in _HARMLESS:
+    if event.reason in _REASONS_WITH_RULES or event.reason in _HARMLESS_REASONS:
         return False
-    if event.reason in _RECORDED_ONCE:
+    if event.reason in _RARELY_REPEATED_REASONS:
         return _is_unrepaired(inquiry, event, obj)
     conditions = getattr(getattr(obj, "status", None), "conditions", ())
-    has_changed = any(last_transition(condition) >= last_seen(event) for condition in conditions)
-    return _is_recurring(inquiry, event) and not has_changed
+    has_changed_since_event = any(
+        last_transition(condition) >= last_seen(event) for condition in conditions
+    )
+    return _is_recurring(inquiry, event) and not has_changed_since_event
 
 
 def _is_unrepaired(inquiry: Inquiry, event: Event, obj: Any) -> bool:
-    """Return whether the problem behind one of the `_RECORDED_ONCE` events still seems to exist.
+    """Return whether the problem behind a rarely repeated event still seems to exist.
 
     Normally the problem is assumed to last until the object is edited. For the kinds in
     `_WRITTEN_BY_COMPONENTS` an edit cannot be detected, so it lasts while the event is recent.
 
     FailedListen means that the proxy could not open a port. If the proxy reports the current state
-    of the object's ports (`routes`), that state decides instead, except for an Ingress.
+    of the object's ports, that state decides instead, except for an Ingress.
     """
     involved = event.involved_object
     meta = obj.metadata
     is_about_listening = event.reason == "FailedListen"
-    routes = inquiry.snapshot.routes.get(f"{meta.namespace}/{meta.name}")
-    if is_about_listening and routes and involved.kind != "Ingress":
-        # For a Service, the rule in `services.py` reports the route's error.
-        return involved.kind == "Pod" and any(route.error for route in routes)
+    listeners = inquiry.snapshot.listeners.get(f"{meta.namespace}/{meta.name}")
+    if is_about_listening and listeners and involved.kind != "Ingress":
+        # For a Service, the rule in `services.py` reports the listener's error.
+        return involved.kind == "Pod" and any(listener.error for listener in listeners)
     if involved.kind in _WRITTEN_BY_COMPONENTS:
         return inquiry.now <= last_seen(event) + RECENCY
     is_unchanged = involved.resource_version == meta.resource_version

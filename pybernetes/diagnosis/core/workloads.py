@@ -43,10 +43,10 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
     status = deployment.status
     is_done = status.replicas == status.updated_replicas == status.available_replicas == desired
     yield from rollbacks.check(deployment, is_available=is_done)
-    if is_done and _is_observed(deployment):
+    if is_done and _is_status_current(deployment):
         return
     ref = Ref.of(deployment)
-    progress = (
+    progressing = (
         None if rollbacks.is_rolled_back(deployment) else find_condition(deployment, "Progressing")
     )
     failure = find_condition(deployment, "ReplicaFailure")
@@ -56,10 +56,12 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
             inquiry, deployment, failure.message, last_transition(failure)
         )
         yield cause._replace(fallback_for=ref)  # its ReplicaSet may have a newer message
-    elif progress is not None and progress.status == "False" and _is_observed(deployment):
-        if progress.reason == "ReplicaSetCreateError":
+    elif (
+        progressing is not None and progressing.status == "False" and _is_status_current(deployment)
+    ):
+        if progressing.reason == "ReplicaSetCreateError":
             yield admission.explain_refusal(
-                inquiry, deployment, progress.message, last_transition(progress)
+                inquiry, deployment, progressing.message, last_transition(progressing)
             )
             return
         summary = f"The rollout of {ref.title} has exceeded its progress deadline."
@@ -68,10 +70,10 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
         if has_older_revision and not deployment.spec.paused:
             next_steps += steps.kubectl("Roll back", "rollout undo", ref)
         yield Cause(
-            reason=progress.reason,
+            reason=progressing.reason,
             summary=summary,
             chain=(ref,),
-            evidence=[progress.message, counts],
+            evidence=[progressing.message, counts],
             next_steps=next_steps,
             fallback_for=ref,
         )
@@ -121,7 +123,7 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
         is_on_delete = spec.update_strategy.type == "OnDelete"
         replicas_to_update = 0 if is_on_delete else desired - partition
         is_updated = status.updated_replicas >= replicas_to_update
-        if not (is_updated and is_complete and _is_observed(stateful_set)):
+        if not (is_updated and is_complete and _is_status_current(stateful_set)):
             counts = _format_counts(desired, status.updated_replicas, status.available_replicas)
             yield _rollout_in_progress(stateful_set, counts)
 
@@ -135,7 +137,7 @@ def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]
     if status.current_number_scheduled < desired:
         yield from check_failed_create(inquiry, daemon_set)
     is_updated = updated >= desired or daemon_set.spec.update_strategy.type == "OnDelete"
-    is_done = is_updated and status.number_available >= desired and _is_observed(daemon_set)
+    is_done = is_updated and status.number_available >= desired and _is_status_current(daemon_set)
     if inquiry.wants_details and not is_done:
         yield _rollout_in_progress(
             daemon_set, _format_counts(desired, updated, status.number_available)
@@ -157,7 +159,8 @@ def check_failed_create(
         return
     creation_times = map(creation_time, inquiry.snapshot.owned_by(owner))
     last_creation = max([last_success or creation_time(owner), *creation_times])
-    if last_creation <= last_failure:  # nothing has been created since the failure
+    has_created_since = last_creation > last_failure
+    if not has_created_since:
         since = max(last_creation, min(map(first_seen, events)))
         message = message_of(events[0]).removeprefix("Error creating: ")
         yield admission.explain_refusal(inquiry, owner, message, since)
@@ -188,7 +191,7 @@ def _desired_replicas(workload: Any) -> int:
     return 1 if workload.spec.replicas is None else int(workload.spec.replicas)
 
 
-def _is_observed(workload: Any) -> bool:
+def _is_status_current(workload: Any) -> bool:
     """Return whether a workload's status describes its latest spec."""
     return bool(workload.status.observed_generation >= workload.metadata.generation)
 
@@ -200,7 +203,7 @@ def _format_counts(desired: int, updated: int, available: int) -> str:
 def _rollout_in_progress(workload: Any, counts: str) -> Cause:
     """Return the Waiting cause of a workload whose rollout is in progress."""
     ref = Ref.of(workload)
-    if not _is_observed(workload):
+    if not _is_status_current(workload):
         summary = f"The controller has not yet seen the latest change to {ref.title}."
         next_steps = steps.advise("If this persists, check that the controller is running")
         return waiting_cause(ref, summary, [counts], next_steps)

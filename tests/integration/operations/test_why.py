@@ -271,7 +271,7 @@ class TestBroken:
                 snapshot = Snapshot()
                 addresses = addresses_of(broken.spec)
                 await evidence.read_reports(snapshot, connection.access, addresses, namespace)
-                return list(snapshot.routes)
+                return list(snapshot.listeners)
 
         assert {each.partition("/")[0] for each in asyncio.run(services("shop"))} == {"shop"}
         assert asyncio.run(services("sho")) == []

@@ -22,7 +22,7 @@ def answer(scene, found):
     """Answer the recorded lookups of the resources or UIDs in `found`, as the CLI would."""
     scene.everything()
     for each in scene.snapshot.lookups:
-        scene.snapshot.lookups[each] = found.get(each.dependents_of or each.ref.resource, {})
+        scene.snapshot.lookups[each] = found.get(each.owner_uid or each.ref.resource, {})
 
 
 def owned_by(api_version, kind, name="main"):

@@ -113,4 +113,4 @@ def test_a_missing_config_map_is_to_be_created_with_the_keys_that_the_pod_needs(
 def test_a_service_that_shares_only_one_label_does_not_select_a_pod():
     scene = Scene()
     scene.service("web", selector={"app": "web", "track": "canary"})
-    assert [*scene.snapshot.services_of("shop", {"app": "web"})] == []
+    assert [*scene.snapshot.services_selecting("shop", {"app": "web"})] == []

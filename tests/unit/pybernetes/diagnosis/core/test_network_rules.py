@@ -2,11 +2,11 @@
 
 import pytest
 
-from pybernetes.diagnosis.core.snapshot import RouteReport
+from pybernetes.diagnosis.core.snapshot import ListenerReport
 from tests.support.scenes import Scene, brief, condition, crashing
 
 HTTP = {"ports": [{"name": "http", "containerPort": 8080, "protocol": "TCP"}]}
-REFUSED = {"shop/web": [RouteReport("", "10.1.0.5:80", 1, 0)]}
+REFUSED = {"shop/web": [ListenerReport("", "10.1.0.5:80", 1, 0)]}
 CLIENTS = {"podSelector": {"matchLabels": {"app": "client"}}}
 GATEWAY = {
     "namespaceSelector": {},
@@ -83,11 +83,11 @@ def test_a_service_without_pods_points_to_the_failing_workload():
         (9090, HTTP, {}, "warning WrongTargetPort"),
         (9090, HTTP, REFUSED, "error WrongTargetPort"),
         (9090, {}, REFUSED, "warning ConnectionRefused"),
-        (8080, HTTP, {"shop/web": [RouteReport("", ":80", 2, 1)]}, ""),
+        (8080, HTTP, {"shop/web": [ListenerReport("", ":80", 2, 1)]}, ""),
         (
             8080,
             HTTP,
-            {"shop/web": [RouteReport("", ":80", 1, 1, error="in use")]},
+            {"shop/web": [ListenerReport("", ":80", 1, 1, error="in use")]},
             "error FailedListen",
         ),
     ],
@@ -96,7 +96,7 @@ def test_a_target_port_is_compared_with_the_pods_and_the_proxy(target, container
     scene = Scene()
     scene.pod("web", container=container)
     scene.service("web", target)
-    scene.snapshot.routes = routes
+    scene.snapshot.listeners = routes
     assert brief(scene.everything()) == [f"{expected} Service/web"] * bool(expected)
 
 
@@ -105,12 +105,12 @@ def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     scene.pod("web", container=HTTP)
     scene.service("web")
     scene.service("kubernetes", selector={})
-    denied = [RouteReport("", ":80", 1, 1, error="Permission denied")]
-    scene.snapshot.routes = {"shop/web": denied, "shop/kubernetes": denied}
+    denied = [ListenerReport("", ":80", 1, 1, error="Permission denied")]
+    scene.snapshot.listeners = {"shop/web": denied, "shop/kubernetes": denied}
     (finding,) = scene.everything()
     assert brief([finding]) == ["error FailedListen Service/web"]
     assert "pybernetes up --full" in finding.steps[-1]
-    scene.snapshot.routes = {"shop/web": [*denied, RouteReport("", ":30080", 1, 1)]}
+    scene.snapshot.listeners = {"shop/web": [*denied, ListenerReport("", ":30080", 1, 1)]}
     assert scene.everything() == []
     [finding] = scene.explain(scene.service("web"))
     assert finding.evidence[-1] == "The port is reachable at :30080."
@@ -131,7 +131,7 @@ def test_an_ingress_its_service_and_their_crashing_pods_are_one_finding():
     for name in "abc":
         scene.pod(f"web-{name}", crashing(), owner=owner)
     scene.service("web")
-    scene.snapshot.routes = REFUSED
+    scene.snapshot.listeners = REFUSED
     ingress = scene.ingress("front", "web")
     chain = "Ingress/front Service/web Deployment/web ReplicaSet/web-1 Pod/web-a"
     assert brief(scene.everything()) == [f"error CrashLoopBackOff {chain}"]

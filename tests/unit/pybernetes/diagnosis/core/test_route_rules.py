@@ -71,10 +71,12 @@ def test_a_tls_secret_is_reported_until_it_is_usable(scene):
     ingress = scene.ingress("front", "web", tls=TLS)
     scene.event(ingress, "InvalidSecret", "Secret shop/cert not found", count=1)
     assert ingress_problems.secrets_used(scene.snapshot) == [("shop", "cert")]
-    scene.snapshot.secrets = {("shop", "cert"): SecretContent("Secret shop/cert does not exist")}
+    scene.snapshot.secrets = {
+        ("shop", "cert"): SecretContent(tls_error="Secret shop/cert does not exist")
+    }
     assert brief(scene.everything()) == ["error InvalidSecret Ingress/front"]
     scene.snapshot.secrets = {
-        ("shop", "cert"): SecretContent(TlsSecret(Certificate(chain=b"c", key=b"k")))
+        ("shop", "cert"): SecretContent(certificate=TlsSecret(Certificate(chain=b"c", key=b"k")))
     }
     assert scene.everything() == []
 
@@ -84,7 +86,7 @@ def test_the_secret_of_basic_auth_is_checked_once_it_is_read(scene):
     scene.ingress("front", "web", meta={"annotations": annotations})
     assert ingress_problems.secrets_used(scene.snapshot) == [("shop", "users")]
     assert scene.everything() == []
-    scene.snapshot.secrets = {("shop", "users"): SecretContent("", {"wrong-key": b""})}
+    scene.snapshot.secrets = {("shop", "users"): SecretContent(data={"wrong-key": b""})}
     assert brief(scene.everything()) == ["error InvalidSecret Ingress/front"]
 
 
@@ -98,7 +100,7 @@ def test_the_service_of_external_auth_is_missing_only_if_services_were_read(unre
 
 def test_only_the_event_tells_about_a_secret_that_cannot_be_read(scene):
     ingress = scene.ingress("front", "web", tls=TLS)
-    scene.snapshot.unread_secrets = {("shop", "cert")}
+    scene.snapshot.secrets_not_fetched = {("shop", "cert")}
     assert scene.everything() == []
     scene.event(ingress, "InvalidSecret", "Secret shop/cert not found", count=1)
     assert brief(scene.everything()) == ["warning InvalidSecret Ingress/front"]
