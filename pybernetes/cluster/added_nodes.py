@@ -36,7 +36,7 @@ from . import control, run_dir
 from .plan import NETWORK, node_process
 from .spec import ClusterError, ClusterSpec, marked_nodes
 
-REMOVED: Final = ".removed"
+REMOVED_SUFFIX: Final = ".removed"
 RETRY_S: Final = 1.0
 STOP_TIMEOUT_S: Final = 30.0
 
@@ -74,9 +74,9 @@ class Supervised:
             os.kill(supervisor_pid, signal.SIGUSR1)
 
     async def wait_stopped(self, names: Collection[str]) -> None:
-        await asyncio.to_thread(self._wait_stopped, names)
+        await asyncio.to_thread(self._block_until_stopped, names)
 
-    def _wait_stopped(self, names: Collection[str]) -> None:
+    def _block_until_stopped(self, names: Collection[str]) -> None:
         # The supervisor streams status updates, each with a list of its processes.
         for status in control.statuses(self._spec, STOP_TIMEOUT_S):
             if status["stopping"]:
@@ -102,11 +102,11 @@ class RealNodes:
         self._spec = replace(spec, nodes=minimum)
         self._agents = agents
         self._client = client
-        self._nodes = nodes
-        self._wake = wake
-        self._directory = spec.added_nodes_dir
-        self._directory.mkdir(exist_ok=True)
-        self._first_node_config = self._config(1)
+        self._node_informer = nodes
+        self._wake_autoscaler = wake
+        self._markers_dir = spec.added_nodes_dir
+        self._markers_dir.mkdir(exist_ok=True)
+        self._first_node_config = self._agent_config(1)
         self._removal_requested = asyncio.Event()
 
     def groups(self) -> Sequence[NodeGroup]:
@@ -115,10 +115,10 @@ class RealNodes:
         New nodes have the size of node-1, so the group's template is made from that Node.
         """
         spec = self._spec
-        first_node = self._nodes.get("", self._spec.node_name(1))
+        first_node = self._node_informer.get("", self._spec.node_name(1))
         if first_node is None or not first_node.status.allocatable:
             return ()
-        members = {*range(1, spec.nodes + 1), *marked_nodes(self._directory)}
+        members = {*range(1, spec.nodes + 1), *marked_nodes(self._markers_dir)}
         return [
             NodeGroup(
                 name="node",
@@ -134,13 +134,13 @@ class RealNodes:
 
     async def add(self, group: str, number: int) -> None:
         """Have a node's agent started. Raises OSError."""
-        (self._directory / f"node-{number}").touch()
+        (self._markers_dir / f"node-{number}").touch()
         self._agents.reload()
 
     async def remove(self, group: str, number: int) -> None:
         """Have a node's agent stopped, and the node cleaned up. Raises OSError."""
-        marker = self._directory / f"node-{number}"
-        marker.rename(marker.with_suffix(REMOVED))
+        marker = self._markers_dir / f"node-{number}"
+        marker.rename(marker.with_suffix(REMOVED_SUFFIX))
         # This wakes `run`, which does the work.
         self._removal_requested.set()
 
@@ -164,26 +164,28 @@ class RealNodes:
     def _pending_removals(self) -> list[int]:
         """Return the numbers of the nodes whose removal has begun and is not finished."""
         return [
-            number for number in marked_nodes(self._directory, REMOVED) if number > self._spec.nodes
+            number
+            for number in marked_nodes(self._markers_dir, REMOVED_SUFFIX)
+            if number > self._spec.nodes
         ]
 
     def _sync_markers(self) -> None:
         """Match the markers to the Nodes, after a restore or a change of --nodes."""
         spec = self._spec
-        removed = self._pending_removals()
+        being_removed = self._pending_removals()
         for number in range(1, spec.max_nodes + 1):
-            marker = self._directory / f"node-{number}"
-            node = self._nodes.get("", marker.name)
+            marker = self._markers_dir / f"node-{number}"
+            node = self._node_informer.get("", marker.name)
             if number <= spec.nodes:
                 marker.unlink(missing_ok=True)
-                marker.with_suffix(REMOVED).unlink(missing_ok=True)
-            elif node and _has_subnet(spec, node, number) and number not in removed:
+                marker.with_suffix(REMOVED_SUFFIX).unlink(missing_ok=True)
+            elif node and _has_subnet(spec, node, number) and number not in being_removed:
                 marker.touch()
 
     async def _clean(self, number: int) -> None:
         """Remove a stopped node from the host and the API. Raises ApiError, OSError."""
         spec = self._spec
-        config = self._config(number)
+        config = self._agent_config(number)
         client = self._client
         name = config.node_name
         if config.data_dir.exists():
@@ -204,10 +206,10 @@ class RealNodes:
             with suppress(NotFound):
                 meta = pod.metadata
                 await client.delete(Pod, meta.name, meta.namespace, uid=meta.uid, grace_period_s=0)
-        (self._directory / f"{name}{REMOVED}").unlink()
-        self._wake()  # the group may have been full
+        (self._markers_dir / f"{name}{REMOVED_SUFFIX}").unlink()
+        self._wake_autoscaler()  # the group may have been full
 
-    def _config(self, number: int) -> Config:
+    def _agent_config(self, number: int) -> Config:
         """Return the settings of a node's agent, parsed from the flags that it is started with."""
         plan = node_process(self._spec, number)
         return configuration.parse(Config, plan.program, plan.flags, self._agents.environ)

@@ -109,8 +109,8 @@ class Processes:
 
     def to_start(self) -> list[Child]:
         """Return the processes that start immediately, in order; the others are `due` later."""
-        first = (child for child in self.children.values() if not child.plan.after)
-        return sorted(first, key=lambda child: _start_rank(child.plan))
+        independent = (child for child in self.children.values() if not child.plan.after)
+        return sorted(independent, key=lambda child: _start_rank(child.plan))
 
     def due(self, now_s: float) -> list[Child]:
         """Return the waiting processes that are due to start."""
@@ -156,7 +156,8 @@ class Processes:
     def _may_start(self, child: Child) -> bool:
         """Return whether a child's dependency is ready. Only its first start waits for that."""
         dependency = self.children.get(child.plan.after)
-        return dependency is None or dependency.state == "ready" or child.started_s > 0
+        has_started_before = child.started_s > 0
+        return dependency is None or dependency.state == "ready" or has_started_before
 
 
 def _start_rank(process: Process) -> int:

@@ -49,26 +49,28 @@ def clean(
     proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), health="")
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
     numbers = range(1, NODES_MAX + 1)
-    agents = _agents(spec, numbers, flag)
+    agents = _agent_processes(spec, numbers, flag)
     # Agents clean up while the other services still serve the pods, or afterwards, or both.
     if flag == REMOVE:  # the pods are killed, so they need no services while they shut down
-        with_services = []
-        after_services = agents
+        while_services_run = []
+        after_services_stop = agents
     elif spec.privileged and len(agents) > 1:
         # All pods reach the API server at node 1's IP. So the nodes keep their addresses until
         # every pod has stopped, and a second run removes them.
-        with_services = _agents(spec, numbers, KEEP_ADDRESS, flag)
-        after_services = agents
+        while_services_run = _agent_processes(spec, numbers, KEEP_ADDRESS, flag)
+        after_services_stop = agents
     else:
-        with_services = agents
-        after_services = []
+        while_services_run = agents
+        after_services_stop = []
     try:
-        _run_cleanups(spec, with_services, close_inherited)
+        _run_cleanups(spec, while_services_run, close_inherited)
     finally:
         stop_services()
-        has_proxy = has_networks and not spec.is_loopback_only
+        should_clean_proxy = has_networks and not spec.is_loopback_only
         _run_cleanups(
-            spec, [*after_services, proxy] if has_proxy else after_services, close_inherited
+            spec,
+            [*after_services_stop, proxy] if should_clean_proxy else after_services_stop,
+            close_inherited,
         )
     if spec.privileged:  # last, because both the agents and the proxy had iptables rules
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
@@ -93,7 +95,7 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
     """Remove the pods of these nodes, whose agents have stopped. Raises ClusterError."""
-    _run_cleanups(spec, _agents(spec, numbers, REMOVE), close_inherited=lambda: None)
+    _run_cleanups(spec, _agent_processes(spec, numbers, REMOVE), close_inherited=lambda: None)
 
 
 def _run_cleanups(
@@ -122,7 +124,7 @@ def _run_cleanups(
         raise ClusterError("\n".join(failures))
 
 
-def _agents(spec: ClusterSpec, numbers: Iterable[int], *flags: str) -> list[Process]:
+def _agent_processes(spec: ClusterSpec, numbers: Iterable[int], *flags: str) -> list[Process]:
     """Describe an agent process, with extra `flags`, for each of these nodes that has ever run."""
     return [
         Process(

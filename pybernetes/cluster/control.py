@@ -75,8 +75,8 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
         try:
             with _address(spec) as address:
                 control.connect(address)
-        # the supervisor has just exited, or runs in another network namespace
         except OSError as error:
+            # The supervisor has just exited, or runs in another network namespace.
             raise ClusterError(
                 f"{spec.data_dir}: cannot reach the supervisor: {error.strerror or error}"
             ) from error
@@ -128,14 +128,13 @@ def nodes(spec: ClusterSpec, timeout_s: float) -> int:
 
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
-    names = [process["name"] for process in status["processes"] if process["state"] != "ready"]
+    processes = status["processes"]
+    unready_processes = [process["name"] for process in processes if process["state"] != "ready"]
     wanted_nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
-    not_ready = [
+    unready_nodes = [
         f"{node} to be Ready" for node in wanted_nodes if node not in status["nodes_ready"]
     ]
-    agents = [
-        process["name"] for process in status["processes"] if process["name"].startswith("node-")
-    ]
+    agents = [process["name"] for process in processes if process["name"].startswith("node-")]
     # With the autoscaler (`max_nodes`), further node agents are expected.
     surplus = [] if spec.max_nodes else [node for node in agents if node not in wanted_nodes]
-    return [*names, *not_ready, *(f"{node} to stop" for node in surplus)]
+    return [*unready_processes, *unready_nodes, *(f"{node} to stop" for node in surplus)]

@@ -52,30 +52,34 @@ _Effects = Mapping[Fault, _Effect]
 """The effect of each fault. A fault that is not listed is harmless."""
 
 _OWNERS_LOST: Final = _Effect("the files of images lose their owners")
-_NO_UNPACKING: Final = _Effect("images cannot be stored, or lose their owners")
-"""The effect of NO_CHOWN for root: a refused chown fails, and an ignored one loses the owner."""
+_CHOWN_FAILS_FOR_ROOT: Final = _Effect("images cannot be stored, or lose their owners")
+"""A refused chown fails the unpacking, and an ignored one loses the owner."""
 
 
 def cluster_problems(spec: ClusterSpec) -> list[Problem]:
     """Return the problems of a cluster's data directory and image store."""
-    in_data_dir = _problems("data directory", spec.data_dir, spec, partial(_data_dir_effects, spec))
+    in_data_dir = _directory_problems(
+        "data directory", spec.data_dir, spec, partial(_data_dir_effects, spec)
+    )
     return [*in_data_dir, *store_problems(spec)]
 
 
 def store_problems(spec: ClusterSpec) -> list[Problem]:
     """Return the problems of the directory into which a cluster unpacks its images."""
-    own = spec.image_store
+    own_store = spec.image_store
     # Check the store that the cluster has chosen, or else the one that it would choose.
-    store = location.chosen(own) or _shared_store(own) or own
-    return _problems("image store", store, spec, partial(_store_effects, spec))
+    store = location.chosen(own_store) or _shared_store(own_store) or own_store
+    return _directory_problems("image store", store, spec, partial(_store_effects, spec))
 
 
 def build_problems(store: Path, cluster: ClusterSpec | None, *, is_traced: bool) -> list[Problem]:
     """Return the problems of a build's image store. `cluster` is given if it is that cluster's."""
-    return _problems("image store", store, cluster, partial(_build_effects, is_traced=is_traced))
+    return _directory_problems(
+        "image store", store, cluster, partial(_build_effects, is_traced=is_traced)
+    )
 
 
-def _problems(
+def _directory_problems(
     role: str, directory: Path, cluster: ClusterSpec | None, find_effects: Callable[[], _Effects]
 ) -> list[Problem]:
     faults = find_faults(directory)
@@ -120,7 +124,7 @@ def _store_effects(spec: ClusterSpec) -> _Effects:
     if host_isolation.is_traced():
         return {Fault.NO_RECORDS: _OWNERS_LOST}
     if spec.privileged:
-        return {Fault.NO_CHOWN: _NO_UNPACKING}
+        return {Fault.NO_CHOWN: _CHOWN_FAILS_FOR_ROOT}
     if host_isolation.has_real_ids(spec):
         return {Fault.NO_CHOWN: _OWNERS_LOST}
     return {}
@@ -134,7 +138,7 @@ def _build_effects(*, is_traced: bool) -> _Effects:
         }
     return {
         Fault.NOEXEC: _Effect("programs in the cache mounts of a RUN cannot run"),
-        Fault.NO_CHOWN: _NO_UNPACKING if privileges.is_host_root() else _OWNERS_LOST,
+        Fault.NO_CHOWN: _CHOWN_FAILS_FOR_ROOT if privileges.is_host_root() else _OWNERS_LOST,
     }
 
 
@@ -153,10 +157,10 @@ def _runtime_of(spec: ClusterSpec) -> str:
     return choice.runtime
 
 
-def _shared_store(own: Path) -> Path | None:
-    """Return the shared store that a new cluster would use; None if it would use `own`."""
+def _shared_store(own_store: Path) -> Path | None:
+    """Return the shared store that a new cluster would use; None if it would use `own_store`."""
     try:
-        return location.for_new_cluster(own)
+        return location.for_new_cluster(own_store)
     except OSError:
         return None  # an invalid variable is reported by the command that opens the store
 
@@ -164,12 +168,12 @@ def _shared_store(own: Path) -> Path | None:
 def _describe(directory: Path, fault: Fault) -> str:
     mount = mount_of(location.nearest_existing(directory))
     kind = "NFS" if mount.type.startswith("nfs") else mount.type
-    lack = {
+    description_by_fault = {
         Fault.NOEXEC: f"is {NOEXEC_MOUNT}",
         Fault.NO_CHOWN: "does not allow chown",
         Fault.NO_RECORDS: "has no extended attributes",
     }
-    return f"{directory} is on {mount.path} ({kind}), which {lack[fault]}"
+    return f"{directory} is on {mount.path} ({kind}), which {description_by_fault[fault]}"
 
 
 def _cluster_fix(spec: ClusterSpec) -> str:
@@ -179,16 +183,16 @@ def _cluster_fix(spec: ClusterSpec) -> str:
         return f"choose a local disk without noexec, with --data-dir and {location.VARIABLE}"
     if spec.machine or spec.runtime == "cri":  # a plain `up` would start another kind of cluster
         return f"create the cluster again with --data-dir {shlex.quote(str(directory))}"
-    steps = ["pybernetes down"] if data_dirs.exists(spec.data_dir) else []
+    commands = ["pybernetes down"] if data_dirs.exists(spec.data_dir) else []
     shared_store = _shared_store(directory)
     if shared_store and find_faults(shared_store):
-        steps.append(f"export {location.VARIABLE}={location.PRIVATE}")
+        commands.append(f"export {location.VARIABLE}={location.PRIVATE}")
     up = ["pybernetes", "up", "--data-dir", str(directory)]
     if spec.images == "always":
         up.append("--full")
     if spec.runtime in ("process", "docker"):
         up += ["--runtime", spec.runtime]
-    return " && ".join([*steps, shlex.join(up)])
+    return " && ".join([*commands, shlex.join(up)])
 
 
 def _store_fix() -> str:

@@ -13,7 +13,7 @@ from typing import Final
 
 from pybernetes.engine.host import restrictions
 from pybernetes.linux import apparmor, users
-from pybernetes.linux.rootless_network import failure
+from pybernetes.linux.rootless_network import failure as recorded_network_failure
 from pybernetes.machinery.host_restrictions import LIFTABLE, RESTART, THEN_RESTART, Restriction
 from pybernetes.services.nodeagent.cgroups import delegation
 
@@ -25,7 +25,7 @@ FIRST_ID: Final = 100_000
 ID_COUNT: Final = 65_536
 """The default start and size of a subordinate ID range, as useradd(8) assigns them."""
 LOGIND_TIMEOUT_S: Final = 2
-_LOGIN: Final = re.compile(r"/user\.slice/user-(?P<uid>\d+)\.slice/(?P<unit>session-|user@)")
+_LOGIN_CGROUP: Final = re.compile(r"/user\.slice/user-(?P<uid>\d+)\.slice/(?P<unit>session-|user@)")
 """Matches the cgroup of a login session, or of a user's systemd instance."""
 
 
@@ -51,13 +51,13 @@ def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restrict
     if restriction.cause not in LIFTABLE:
         return restriction
     # Drop the fix's closing reminder to restart, since the restart command is appended below.
-    steps = [restrictions.with_profile(restriction).fix.removesuffix(THEN_RESTART)]
+    commands = [restrictions.with_profile(restriction).fix.removesuffix(THEN_RESTART)]
     # Under the tracer, images could switch users without subordinate IDs. With namespaces they
     # cannot, so that fix is added if it is a command.
     id_restriction = subordinate_id_restriction() if spec and spec.is_rootless_full else None
     if id_restriction and id_restriction.fix.startswith("sudo "):
-        steps.append(id_restriction.fix)
-    return restriction._replace(fix=" && ".join([*steps, RESTART] if spec else steps))
+        commands.append(id_restriction.fix)
+    return restriction._replace(fix=" && ".join([*commands, RESTART] if spec else commands))
 
 
 def restart_restriction(spec: ClusterSpec) -> Restriction | None:
@@ -65,9 +65,8 @@ def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
     supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
-    # `failure` is the recorded reason why the cluster has no pod network. `LIFTABLE` has the
-    # reasons that a command can fix.
-    lacks_namespaces = lacks_profile or failure(spec.run).startswith(LIFTABLE)
+    # `LIFTABLE` has the causes that a command can fix.
+    lacks_namespaces = lacks_profile or recorded_network_failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)
     return None
@@ -84,15 +83,15 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     A running cluster's namespaces belong to a process called the holder. The cluster has only the
     subordinate IDs that the user had when the holder started.
     """
-    on_host = subordinate_id_restriction()
+    host_restriction = subordinate_id_restriction()
     if spec is None or (holder := rootless.running(spec)) is None:
-        return on_host
+        return host_restriction
     pid, network = holder
     if users.last_ids(pid).uid == 0:  # only root is mapped
         cause = "this cluster started without subordinate IDs, so images cannot switch users"
-        if on_host is None:
+        if host_restriction is None:
             return Restriction(cause, RESTART)
-        return Restriction(on_host.cause, f"{on_host.fix} && {RESTART}")
+        return Restriction(host_restriction.cause, f"{host_restriction.fix} && {RESTART}")
     # With `--full`, real user IDs require the node agents to run in the holder's namespaces.
     if spec.is_rootless_full and not network.has_agents:
         return Restriction("an older version started the pods, without real user IDs", RESTART)
@@ -135,7 +134,7 @@ def cgroup_restriction() -> Restriction | None:
 
 def linger_restriction() -> Restriction | None:
     """Return why a cluster that this user starts now would be stopped at logout."""
-    login = _LOGIN.match(delegation.own_cgroup())
+    login = _LOGIN_CGROUP.match(delegation.own_cgroup())
     if login is None:
         return None
     is_in_session = login["unit"] == "session-"

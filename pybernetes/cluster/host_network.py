@@ -64,19 +64,19 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         for flag, network, interface in networks.conflicts(spec)
     ]
     with Netlink() as kernel:
-        bridge = kernel.index(spec.bridge)  # the pod bridge's interface index, if it exists
-        if restrictions or bridge is None:
+        bridge_index = kernel.index(spec.bridge)
+        if restrictions or bridge_index is None:
             return restrictions
         # No route overlaps, but a rule may still divert packets. Ask the kernel through which
         # interface it would send a packet to the first pod address of node 1.
         try:
             pod_address = IPv4Network(spec.node_cidr(1))[2]
-            link = kernel.link_to(pod_address)
-            outcome = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
+            interface_index = kernel.link_to(pod_address)
+            if interface_index == bridge_index:
+                return []
+            outcome = f"go to interface {socket.if_indextoname(interface_index)}"
         except OSError as error:
             outcome = f"are refused ({error.strerror})"
-    if not outcome:
-        return []
     cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
     # Priority 0, because the proxy's own rule of this kind goes no lower than 1.
     fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"

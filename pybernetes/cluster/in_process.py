@@ -62,7 +62,7 @@ FAST_FLAGS = {
     "scheduler": "--leader-elect=false",
 }
 """Flags that turn off slow features that an in-process cluster does not need."""
-CLOSE_S = 1.0
+CRASH_DRAIN_S = 1.0
 """How long a crashed service may take to drain."""
 
 
@@ -122,9 +122,10 @@ class _Crashes:
         self._block_task = asyncio.current_task()
         self._has_block_ended = False
 
-    def note(self, error: ClusterError) -> None:
+    def record(self, error: ClusterError) -> None:
         self.errors.append(error)
-        if self._block_task is not None and not self._has_block_ended and len(self.errors) == 1:
+        is_first_crash = len(self.errors) == 1
+        if self._block_task is not None and not self._has_block_ended and is_first_crash:
             self._block_task.cancel()
 
     async def run_uncancelled(self, shutdown: Coroutine[Any, Any, None]) -> None:
@@ -138,7 +139,7 @@ class _Crashes:
             with suppress(asyncio.CancelledError):
                 await asyncio.wait((task,))
         if self._block_task is not None and self.errors:
-            self._block_task.uncancel()  # undoes the `cancel` in `note`
+            self._block_task.uncancel()  # undoes the `cancel` in `record`
         task.result()
 
 
@@ -157,21 +158,21 @@ def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterS
 
 def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
     """Install certificates, reusing those of an earlier cluster with the same CIDRs."""
-    shared = keys / f"{spec.pod_cidr}-{spec.service_cidr}".replace("/", "-")
+    cached_pki = keys / f"{spec.pod_cidr}-{spec.service_cidr}".replace("/", "-")
     missing = [
         subject
         for subject in certificates(spec)
-        if not (shared / subject.authority / f"{subject.file_name}.crt").exists()
+        if not (cached_pki / subject.authority / f"{subject.file_name}.crt").exists()
     ]
     if missing:
         from .pki.issuer import issue, make_ca, make_signing_key  # slow to import
 
-        shared.mkdir(exist_ok=True, mode=0o700)
+        cached_pki.mkdir(exist_ok=True, mode=0o700)
         for name in SHARED_KEYS:
             if (keys / name).exists():
-                shutil.copy(keys / name, shared)
+                shutil.copy(keys / name, cached_pki)
         for subject in missing:
-            directory = shared / subject.authority
+            directory = cached_pki / subject.authority
             ca = make_ca(directory, name=CA_NAMES[subject.authority])
             issue(
                 ca,
@@ -181,8 +182,8 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
                 directory,
                 file_name=subject.file_name,
             )
-        make_signing_key(shared / SIGNING_KEY)
-    spec.pki.symlink_to(shared)
+        make_signing_key(cached_pki / SIGNING_KEY)
+    spec.pki.symlink_to(cached_pki)
     spec.kubeconfig.touch(mode=0o600)
     spec.kubeconfig.write_text(render(spec))
 
@@ -190,12 +191,12 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
 @contextmanager
 def _listening(plans: list[Process]) -> Iterator[Mapping[str, dict[str, socket.socket]]]:
     """Open all listening sockets first, so that no client has to retry during startup."""
-    sockets = Listeners()
+    listeners = Listeners()
     try:
-        yield {plan.name: dict(sockets.of(plan)) for plan in plans}
+        yield {plan.name: dict(listeners.of(plan)) for plan in plans}
     finally:
         for plan in plans:
-            sockets.close(plan.name)
+            listeners.close(plan.name)
 
 
 @dataclass(slots=True)
@@ -206,13 +207,11 @@ class _Service:
     log: Path
     context: Context = field(default_factory=Context)
     ready: asyncio.Event = field(default_factory=asyncio.Event)
-    stop: asyncio.Event = field(default_factory=asyncio.Event)
+    stop_requested: asyncio.Event = field(default_factory=asyncio.Event)
     task: "asyncio.Task[None] | None" = None
 
     def prepare_context(self, sockets: dict[str, socket.socket]) -> None:
-        """Set the context variables through which the service gets sockets, reports its state and
-        logs.
-        """
+        """Set the context variables for the service's sockets, state reports and logging."""
         activation.activate(Activation(sockets, self._on_state))
         logs.configure(self.plan.program)
 
@@ -238,11 +237,13 @@ class _Service:
         with self.log.open("a") as log:
             write_to(log)
             try:
-                await serve(self._drain_on_crash(start), self.settings(config_class), self.stop)
+                await serve(
+                    self._drain_on_crash(start), self.settings(config_class), self.stop_requested
+                )
             except Exception as error:
                 logs.get_logger("run").exception("crashed")
-                reason = f"{self.plan.name} crashed: {_reason(error)}"
-                crashes.note(ClusterError(with_log_path(reason, self.log)))
+                reason = f"{self.plan.name} crashed: {_describe_error(error)}"
+                crashes.record(ClusterError(with_log_path(reason, self.log)))
 
     def _drain_on_crash(self, start: Any) -> Any:
         """Wrap `start`, so that a crashed service is drained.
@@ -255,13 +256,13 @@ class _Service:
         ) -> Service:
             service: Service = await start(config, tasks, resources)
 
-            async def close() -> None:
-                if not self.stop.is_set():
+            async def drain_if_crashed() -> None:
+                if not self.stop_requested.is_set():
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(CLOSE_S):
+                        async with asyncio.timeout(CRASH_DRAIN_S):
                             await service.drain()
 
-            resources.push_async_callback(close)
+            resources.push_async_callback(drain_if_crashed)
             return service
 
         return start_with_cleanup
@@ -309,16 +310,14 @@ class _Services:
         service.task = asyncio.get_running_loop().create_task(work, context=service.context)
 
     def reload(self) -> None:
-        """Start an agent for each new node, which a file "node-N" in `added_nodes_dir`
-        announces.
-        """
+        """Start an agent for each new marker file "node-N" in `added_nodes_dir`."""
         for number in marked_nodes(self._spec.added_nodes_dir):
             if f"node-{number}" not in self._by_name:
-                self.start(node_process(self._spec, number), {})
+                self.start(node_process(self._spec, number), sockets={})
 
     async def wait_stopped(self, names: Collection[str]) -> None:
         """Stop these services, wait until they have ended, and forget them."""
-        await _stop([service for service in self if service.plan.name in names])
+        await _stop_and_wait([service for service in self if service.plan.name in names])
         self._by_name = {
             name: service for name, service in self._by_name.items() if name not in names
         }
@@ -326,12 +325,14 @@ class _Services:
     async def stop(self) -> None:
         """Stop all services, dependencies last. The autoscaler is first, as it starts others."""
         for prefixes in ((AUTOSCALER,), *STOP_ORDER):
-            await _stop([service for service in self if service.plan.name.startswith(prefixes)])
+            await _stop_and_wait(
+                [service for service in self if service.plan.name.startswith(prefixes)]
+            )
 
 
-async def _stop(group: list[_Service]) -> None:
+async def _stop_and_wait(group: list[_Service]) -> None:
     for service in group:
-        service.stop.set()
+        service.stop_requested.set()
     if group:
         await asyncio.wait([service.task for service in group if service.task])
 
@@ -350,8 +351,8 @@ async def _remove_pods(node: _Service) -> None:
         await asyncio.get_running_loop().create_task(remove(), context=node.context)
 
 
-def _reason(error: BaseException) -> str:
-    """Return the innermost error of a group."""
+def _describe_error(error: BaseException) -> str:
+    """Return the type and message of an error, or of the first error in a group."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return f"{type(error).__name__}: {error}"

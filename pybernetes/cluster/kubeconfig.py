@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from .pki import phases, rotation_state
 from .spec import ClusterSpec
 
-ADMIN = "kubernetes-admin"
+LEGACY_ADMIN_USER = "kubernetes-admin"
 """The user entry in kubeconfigs that earlier releases wrote."""
 
 
@@ -45,7 +45,7 @@ def renew(spec: ClusterSpec) -> None:
     from pybernetes.client.kubeconfig import KubeconfigError, replace_certificate
 
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
-    for user in (spec.context, ADMIN):
+    for user in (spec.context, LEGACY_ADMIN_USER):
         with suppress(KubeconfigError):
             return replace_certificate(spec.kubeconfig, user, cert, key, _trusted_cas(spec))
     return write(spec)  # the file was deleted or damaged, or has neither user
@@ -66,7 +66,8 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     tree = _kubeconfig_tree(spec, "tls-bootstrap-token-user", {"token": token})
     extension = {"name": NODE_SETTINGS, "extension": dict(settings)}
     tree["clusters"][0]["cluster"]["extensions"] = [extension]
-    proxy = {"name": PROXY, "user": _proxy_certificate(spec, token.partition(".")[0])}
+    token_id, _, _secret = token.partition(".")
+    proxy = {"name": PROXY, "user": _proxy_certificate(spec, token_id)}
     tree["users"].append(proxy)
     tree["contexts"].append({"name": PROXY, "context": {"cluster": spec.context, "user": PROXY}})
     return yaml_values.dump(tree)
@@ -78,7 +79,14 @@ def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     with temporary_directory(prefix="pybernetes-token-") as directory:
         name = PROXY_USER + token_id
-        files = issue(make_ca(spec.pki), name, (), PROXY_HOSTS, directory, lifetime=lifetime)
+        files = issue(
+            make_ca(spec.pki),
+            name,
+            organizations=(),
+            sans=PROXY_HOSTS,
+            directory=directory,
+            lifetime=lifetime,
+        )
         return _user_credentials(files.cert, files.key)
 
 

@@ -63,18 +63,23 @@ def overridden(spec: ClusterSpec, environ: Mapping[str, str]) -> list[str]:
 
     Every flag has a variable: `--data-dir` corresponds to the service's prefix plus `DATA_DIR`.
     """
-    fixed = {
+    set_by_flags = {
         variable_of(environment_prefix(process.program), flag.partition("=")[0])
         for process in processes(spec)
         for flag in process.flags
     }
-    return sorted(fixed & environ.keys())
+    return sorted(set_by_flags & environ.keys())
 
 
 def record(spec: ClusterSpec, owner: int | None) -> None:
     """Record that this process starts the cluster. Raises OSError."""
     started = None if owner is None else start_time(owner)
-    launch = Launch(code_version.running(), settings_of(os.environ), owner, started)
+    launch = Launch(
+        code=code_version.running(),
+        settings=settings_of(os.environ),
+        owner=owner,
+        owner_start_time=started,
+    )
     # Skip a needless write, so that a supervisor can be replaced even on a full disk.
     if launch != read(spec):
         _write(spec, launch)
@@ -111,7 +116,12 @@ def read(spec: ClusterSpec) -> Launch:
         content = orjson.loads((spec.run / FILE).read_bytes())
         # Filter again, because release 0.4.0 also recorded TRANSPORT_VARIABLE.
         settings = settings_of(dict(content["settings"]))
-        return Launch(content["code"], settings, content["owner"], content["owner_start_time"])
+        return Launch(
+            code=content["code"],
+            settings=settings,
+            owner=content["owner"],
+            owner_start_time=content["owner_start_time"],
+        )
     except FileNotFoundError:
         return Launch()
     except (ValueError, KeyError, TypeError) as error:

@@ -19,17 +19,17 @@ from .spec import ClusterError, ClusterSpec
 
 FLAGS = {"pod_cidr": "--pod-cidr", "service_cidr": "--service-cidr"}
 
-SPECIAL = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+SPECIAL_CIDRS = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
 """Unspecified, link-local, multicast and reserved addresses."""
 
 PREFIX_BITS = 16
-PODS_FIRST = 244
-SERVICES_FIRST = 96
+POD_SECOND_BYTE = 244
+SERVICE_SECOND_BYTE = 96
 """The second bytes of Kubernetes' default CIDRs.
 
 Further clusters count down for pods and up for Services, until the two meet.
 """
-SPARE = (
+FALLBACK_PREFIXES = (
     *((f"172.{number + 1}", f"172.{number}") for number in range(28, 18, -2)),
     ("198.19", "198.18"),
 )
@@ -80,9 +80,10 @@ def _candidate_cidrs(
     """Return the possible values for those CIDR fields that no flag has set, the best first."""
     prefixes = _candidate_prefixes(spec)
     candidates = [_cidr_fields(pods, services) for pods, services in prefixes]
-    candidates.sort(key=lambda cidrs: last_used.get(cidrs["pod_cidr"], 0.0))
+    never_used = 0.0  # sorts before every timestamp
+    candidates.sort(key=lambda cidrs: last_used.get(cidrs["pod_cidr"], never_used))
     if spec.privileged:
-        candidates += [_cidr_fields(pods, services) for pods, services in SPARE]
+        candidates += [_cidr_fields(pods, services) for pods, services in FALLBACK_PREFIXES]
     return [
         {name: cidr for name, cidr in cidrs.items() if name not in explicit_fields}
         for cidrs in candidates
@@ -98,9 +99,12 @@ def _candidate_prefixes(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
 
     A cluster without root uses loopback ranges instead, starting with (127.244, 127.96).
     """
-    first = 10 if spec.privileged else 127
-    for number in range((PODS_FIRST - SERVICES_FIRST) // 2):
-        yield f"{first}.{PODS_FIRST - number}", f"{first}.{SERVICES_FIRST + number}"
+    first_byte = 10 if spec.privileged else 127
+    for number in range((POD_SECOND_BYTE - SERVICE_SECOND_BYTE) // 2):
+        yield (
+            f"{first_byte}.{POD_SECOND_BYTE - number}",
+            f"{first_byte}.{SERVICE_SECOND_BYTE + number}",
+        )
 
 
 def private_pod_cidr(spec: ClusterSpec) -> str:
@@ -114,7 +118,7 @@ def private_pod_cidr(spec: ClusterSpec) -> str:
         return spec.pod_cidr
     in_use, routed = _host_networks()
     second_byte = spec.pod_cidr.split(".")[1]
-    prefix_pairs = (*_candidate_prefixes(replace(spec, privileged=True)), *SPARE)
+    prefix_pairs = (*_candidate_prefixes(replace(spec, privileged=True)), *FALLBACK_PREFIXES)
     prefixes = [f"10.{second_byte}", *(pods for pods, _ in prefix_pairs)]
     candidates = [ipaddress.IPv4Network(f"{prefix}.0.0/{PREFIX_BITS}") for prefix in prefixes]
     avoided = in_use + routed
@@ -152,7 +156,7 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
     routing rule takes precedence over other tables.
     """
     with Netlink() as kernel:
-        bridge = kernel.index(spec.bridge)
+        bridge_index = kernel.index(spec.bridge)
         # Skip the routes that Pybernetes has added to other machines (`is_ours`). If they belong to
         # another cluster, that cluster's bridge is reported instead.
         routes = [route for route in kernel.specific_routes() if route.table == RT_TABLE_MAIN]
@@ -166,7 +170,7 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
     for name, flag in FLAGS.items():
         cidr = ipaddress.IPv4Network(getattr(spec, name))
         for link, network in used_networks:
-            if link != bridge and network.subnet_of(cidr) and not cidr.is_loopback:
+            if link != bridge_index and network.subnet_of(cidr) and not cidr.is_loopback:
                 yield flag, network, socket.if_indextoname(link) if link else "none"
 
 
@@ -201,21 +205,22 @@ def reserve(name: str, cidr: str) -> socket.socket:
 
 def load_balancer_problems(spec: ClusterSpec) -> list[str]:
     """Return why this machine cannot take all addresses of the load balancer range as its own."""
-    services = ipaddress.IPv4Network(spec.service_cidr)
-    pool = ipaddress.IPv4Network(spec.load_balancer_range or services)
-    if pool.subnet_of(services):
+    service_range = ipaddress.IPv4Network(spec.service_cidr)
+    pool = ipaddress.IPv4Network(spec.load_balancer_range or service_range)
+    if pool.subnet_of(service_range):
         return []
     if not spec.privileged:
-        return [f"without root, {pool} must be within the Service range {services}"]
-    used_networks = {ipaddress.IPv4Network(cidr): "special addresses" for cidr in SPECIAL}
-    with Netlink() as routes:
-        for network, owner in routes.local_networks():
+        return [f"without root, {pool} must be within the Service range {service_range}"]
+    used_networks = {ipaddress.IPv4Network(cidr): "special addresses" for cidr in SPECIAL_CIDRS}
+    with Netlink() as kernel:
+        for network, owner in kernel.local_networks():
             # A cluster marks the local routes that it owns with the address of its Service network.
-            if owner != int(services.network_address):
+            is_own_route = owner == int(service_range.network_address)
+            if not is_own_route:
                 used_networks[network] = "this machine or another cluster"
     for gateway, _ in _gateways():
         used_networks.setdefault(ipaddress.IPv4Network(gateway), "a gateway")
-    used_networks |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
+    used_networks |= {service_range: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
     for network, used_by in used_networks.items():
         if pool.overlaps(network):
             return [f"{pool} overlaps {network} ({used_by})"]

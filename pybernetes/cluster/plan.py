@@ -61,7 +61,7 @@ SIMULATED = "simulated"
 AUTOSCALER = "autoscaler"
 NETWORK = "network"
 """The process that holds a rootless cluster's namespaces. It is not a service."""
-NETWORK_FLAG = "--rootless-network"
+ROOTLESS_NETWORK_FLAG = "--rootless-network"
 """The flag of the services that use the NETWORK process."""
 
 HANDOVER_SOCKET = "proxy.sock"
@@ -139,7 +139,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
     return planned
 
 
-def _declared_flags(spec: ClusterSpec, service: Service) -> list[str]:
+def _flags_from_settings(spec: ClusterSpec, service: Service) -> list[str]:
     """Return a flag for each non-default setting that is declared as `passed_to` this service."""
     return [
         f"{flag_of(name)}={value}"
@@ -153,7 +153,7 @@ def _only_if(condition: object, flag: str) -> tuple[str, ...]:
 
 
 def _autoscaler(spec: ClusterSpec) -> Process:
-    return _component(
+    return _client_process(
         spec,
         AUTOSCALER,
         f"--min-nodes={spec.nodes}",
@@ -164,7 +164,7 @@ def _autoscaler(spec: ClusterSpec) -> Process:
 
 
 def _control_plane(spec: ClusterSpec) -> list[Process]:
-    controller = _component(
+    controller = _client_process(
         spec,
         "controller",
         *_if_single_machine(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
@@ -173,17 +173,20 @@ def _control_plane(spec: ClusterSpec) -> list[Process]:
         f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
         f"--cluster-signing-key={spec.pki / 'ca.key'}",
         *spec.unless_patched(f"--cluster-signing-duration-s={spec.certificate_lifetime_s}"),
-        *_declared_flags(spec, Service.CONTROLLER),
+        *_flags_from_settings(spec, Service.CONTROLLER),
         f"--load-balancer-cidr={spec.load_balancer_range}",
     )
-    scheduler = _component(
-        spec, "scheduler", *_scheduler_config_flags(spec), *_declared_flags(spec, Service.SCHEDULER)
+    scheduler = _client_process(
+        spec,
+        "scheduler",
+        *_scheduler_config_flags(spec),
+        *_flags_from_settings(spec, Service.SCHEDULER),
     )
     return [*_stores(spec), _apiserver(spec), scheduler, controller]
 
 
 def _proxy(spec: ClusterSpec) -> Process:
-    return _component(
+    return _client_process(
         spec,
         "proxy",
         *proxy_flags(spec),
@@ -199,7 +202,7 @@ def _proxy(spec: ClusterSpec) -> Process:
         *_ingress_flags(spec),
         f"--dns-address={spec.dns_address}",
         f"--cluster-domain={spec.cluster_domain}",
-        *_declared_flags(spec, Service.PROXY),
+        *_flags_from_settings(spec, Service.PROXY),
     )
 
 
@@ -211,8 +214,8 @@ def _if_single_machine(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
     return () if spec.machine else spec.unless_patched(flag)
 
 
-def _api_servers(spec: ClusterSpec) -> str:
-    """Return the value of --apiserver: a file that lists all API servers, or the only address."""
+def _apiserver_flag_value(spec: ClusterSpec) -> str:
+    """Return a file that lists all API servers, or else the only address."""
     return f"file:{spec.api_servers_file}" if spec.machine else _address(spec, "apiserver-grpc")
 
 
@@ -254,11 +257,11 @@ def _ingress_flags(spec: ClusterSpec) -> Iterator[str]:
 
 def uses_network(process: Process) -> bool:
     """Return whether a service needs the process NETWORK."""
-    return any(flag.startswith(f"{NETWORK_FLAG}=") for flag in process.flags)
+    return any(flag.startswith(f"{ROOTLESS_NETWORK_FLAG}=") for flag in process.flags)
 
 
 def _network_flags(spec: ClusterSpec) -> tuple[str, ...]:
-    return (f"{NETWORK_FLAG}={spec.run}",) if spec.has_rootless_network else ()
+    return (f"{ROOTLESS_NETWORK_FLAG}={spec.run}",) if spec.has_rootless_network else ()
 
 
 def _one_to(number: int) -> range:
@@ -298,7 +301,9 @@ def store_environment(spec: ClusterSpec) -> dict[str, str]:
     names = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     files = map(str, store_tls_files(spec, STORE_PROBE))
     variables = dict(zip(names, files, strict=False), ETCDCTL_ENDPOINTS=store_endpoints(spec))
-    return variables if spec.etcd_servers else {**variables, "STORE_MEMBERS": _members(spec)}
+    if not spec.etcd_servers:
+        variables["STORE_MEMBERS"] = _initial_cluster_text(spec)
+    return variables
 
 
 def store_endpoints(spec: ClusterSpec) -> str:
@@ -324,7 +329,8 @@ def scrape_targets(spec: ClusterSpec) -> list[Target]:
     """Return this machine's metrics endpoints, except the kubelets'; the API server's is first."""
 
     def target(job: str, process: str, path: str = "/metrics") -> Target:
-        return Target(job, spec.machine or process, "https", _address(spec, process), path)
+        instance = spec.machine or process
+        return Target(job, instance, "https", _address(spec, process), path)
 
     if spec.worker:
         return [target("kube-proxy", "proxy")]
@@ -366,7 +372,7 @@ def initial_cluster(spec: ClusterSpec) -> dict[str, str]:
     return members
 
 
-def _members(spec: ClusterSpec) -> str:
+def _initial_cluster_text(spec: ClusterSpec) -> str:
     return ",".join(f"{name}={peer}" for name, peer in initial_cluster(spec).items())
 
 
@@ -379,9 +385,9 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
             *_only_if(name in metrics, f"--metrics-listen={metrics.get(name)}"),
-            f"--initial-cluster={_members(spec)}",
+            f"--initial-cluster={_initial_cluster_text(spec)}",
             *_only_if(spec.store_peers, "--initial-cluster-state=existing"),
-            *_declared_flags(spec, Service.STORE),
+            *_flags_from_settings(spec, Service.STORE),
             f"--data-dir={spec.data_dir / name}",
             *_own_tls_flags(spec.pki / STORE_CA_DIRECTORY, name),
         )
@@ -422,12 +428,13 @@ def _apiserver(spec: ClusterSpec) -> Process:
         # kind does not serve resource metrics, and its config may replace the default issuer
         *_only_if(spec.kind_nodes, "--resource-metrics-discovery=false"),
         *_only_if(not spec.kind_nodes, f"--service-account-issuer={issuer}"),
-        *_declared_flags(spec, Service.APISERVER),
+        *_flags_from_settings(spec, Service.APISERVER),
         *_release_flags(spec),
         *_own_tls_flags(spec.pki, "apiserver"),
         *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )
-    return Process("apiserver", "pybernetes-apiserver", flags, _address(spec, "apiserver-grpc"))
+    health = _address(spec, "apiserver-grpc")
+    return Process("apiserver", "pybernetes-apiserver", flags, health=health)
 
 
 def _scheduler_config_flags(spec: ClusterSpec) -> tuple[str, ...]:
@@ -438,19 +445,19 @@ def _release_flags(spec: ClusterSpec) -> Iterator[str]:
     return (f"--{name}={value}" for name, value in spec.release_settings.items())
 
 
-def _component(spec: ClusterSpec, name: str, *own_flags: str) -> Process:
+def _client_process(spec: ClusterSpec, name: str, *own_flags: str) -> Process:
     """Return the process of a service that uses the API server: common flags plus `own_flags`."""
     # Machines may share a host name and a loopback port, so leader election needs another identity.
     is_replica = spec.machine and name in ("scheduler", "controller")
     flags = (
         f"--listen={_address(spec, name)}",
-        f"--apiserver={_api_servers(spec)}",
+        f"--apiserver={_apiserver_flag_value(spec)}",
         *own_flags,
         *_release_flags(spec),
         *_only_if(is_replica, f"--identity={spec.machine}_{spec.api_address}"),
         *_own_tls_flags(spec.pki, name),
     )
-    return Process(name, f"pybernetes-{name}", flags, _address(spec, name))
+    return Process(name, f"pybernetes-{name}", flags, health=_address(spec, name))
 
 
 def node_process(spec: ClusterSpec, number: int) -> Process:
@@ -465,19 +472,20 @@ def node_process(spec: ClusterSpec, number: int) -> Process:
         f"--service-cidr={spec.service_cidr}",
         f"--dns-address={spec.dns_address}",
         f"--cluster-domain={spec.cluster_domain}",
-        f"--apiserver={_api_servers(spec)}",
+        f"--apiserver={_apiserver_flag_value(spec)}",
         f"--listen={listen}",
         *_if_single_machine(spec, f"--heartbeat-s={HEARTBEAT_S}"),
-        *_declared_flags(spec, Service.NODE_AGENT),
+        *_flags_from_settings(spec, Service.NODE_AGENT),
         *_only_if(spec.api_address != LOOPBACK, f"--external-ip={spec.api_address}"),
         *metrics_flags,
         *_release_flags(spec),
         *_own_tls_flags(spec.pki, name),
     )
-    program = "pybernetes-kind-node" if number <= len(spec.kind_nodes) else "pybernetes-nodeagent"
+    is_kind_node = number <= len(spec.kind_nodes)
+    program = "pybernetes-kind-node" if is_kind_node else "pybernetes-nodeagent"
     # The node waits for the machine agent, which checks that this machine is still a member. A
     # machine that was removed while it was off must not act as its replacement's node.
-    return Process(name, program, flags, listen, after=MACHINE if spec.machine else "")
+    return Process(name, program, flags, health=listen, after=MACHINE if spec.machine else "")
 
 
 def _simulated_nodes(spec: ClusterSpec) -> Process:
@@ -489,4 +497,4 @@ def _simulated_nodes(spec: ClusterSpec) -> Process:
         *_release_flags(spec),
         *_own_tls_flags(spec.pki, SIMULATED),
     )
-    return Process(SIMULATED, "pybernetes-simulated-nodes", flags, _address(spec, SIMULATED))
+    return Process(SIMULATED, "pybernetes-simulated-nodes", flags, health=_address(spec, SIMULATED))

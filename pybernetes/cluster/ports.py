@@ -35,6 +35,7 @@ WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 PORT_RANGE = range(10_000, 30_000)
 """Above the well-known ports, and below the NodePort range."""
+_NO_PORT = 0
 
 
 def choose(
@@ -49,8 +50,8 @@ def choose(
     new_ports = {}
     assigned = {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
-        port = spec.ports.get(name, 0)  # 0 if the listener has never had a port
-        if not port and name in listening and name.endswith(METRICS_SUFFIX):
+        port = spec.ports.get(name, _NO_PORT)
+        if port == _NO_PORT and name in listening and name.endswith(METRICS_SUFFIX):
             continue  # a store that runs without a metrics port stays without one
         if name.startswith("node-") and name not in listening and not spec.is_loopback_only:
             node_number = int(name.removeprefix("node-"))
@@ -58,13 +59,15 @@ def choose(
                 new_ports[name] = KUBELET_PORT
                 continue
             if port == KUBELET_PORT:  # another program has taken it since the last start
-                port = 0
-        is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
-        # `take` comes before `is_fixed`, so that a fixed port is reserved too.
-        keeps_port = port and (name in listening or take(port, claims) or is_fixed)
+                port = _NO_PORT
+        is_metrics = name.endswith(METRICS_SUFFIX)
+        is_known_to_peers = name.startswith(("store-", MACHINE)) and not is_metrics
+        # `take` comes before `is_known_to_peers`, so that such a port is reserved too.
+        has_port = port != _NO_PORT
+        keeps_port = has_port and (name in listening or take(port, claims) or is_known_to_peers)
         if not keeps_port:
             # `spec.machine` is set only in a multi-machine cluster.
-            well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
+            well_known = WELL_KNOWN.get(name) if spec.machine else None
             if well_known and is_free(well_known, spec.api_address):
                 port = well_known
             else:

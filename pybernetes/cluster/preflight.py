@@ -1,4 +1,7 @@
-"""Preflight checks before a cluster starts; each problem gets one clear message."""
+"""Preflight checks before a cluster starts; each problem gets one clear message.
+
+A service's modules are imported only by the check that needs them, so that `up` starts quickly.
+"""
 
 import errno
 import fcntl
@@ -11,7 +14,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from pybernetes.component.config import ConfigError, parse
+from pybernetes.component.config import ConfigError
+from pybernetes.component.config import parse as parse_flags
 from pybernetes.linux import capabilities
 from pybernetes.linux.machine import is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
@@ -57,15 +61,15 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     command line.
     """
     for name in SCALE_DOWN:  # the settings that only matter to the cluster autoscaler
-        is_set = name in explicit_fields and getattr(spec, name) != getattr(DEFAULTS, name)
-        if is_set and not with_node_groups(spec).has_autoscaler:
+        is_customized = name in explicit_fields and getattr(spec, name) != getattr(DEFAULTS, name)
+        if is_customized and not with_node_groups(spec).has_autoscaler:
             flag = flag_of(name)
             raise ClusterError(f"{flag} needs --max-nodes, or a simulated group with `max`")
     if "controllers" in explicit_fields:
         from pybernetes.services.controller.config import Config
 
         try:
-            parse(Config, "pybernetes-controller", [f"--controllers={spec.controllers}"], {})
+            parse_flags(Config, "pybernetes-controller", [f"--controllers={spec.controllers}"], {})
         except ConfigError as error:
             raise ClusterError(str(error)) from error
     if "scheduler_config" in explicit_fields and spec.scheduler_config:
@@ -200,10 +204,10 @@ def with_node_groups(spec: ClusterSpec) -> ClusterSpec:
     """
     if not spec.simulated_config:
         return replace(spec, scales_simulated=False)
-    from pybernetes.services.nodeagent.simulated.settings import read
+    from pybernetes.services.nodeagent.simulated.settings import read as read_simulated
 
     try:
-        settings = read(Path(spec.simulated_config), spec.simulated_nodes)
+        settings = read_simulated(Path(spec.simulated_config), spec.simulated_nodes)
     except ConfigError:
         return spec
     return replace(spec, scales_simulated=settings.is_autoscaled)
@@ -212,10 +216,10 @@ def with_node_groups(spec: ClusterSpec) -> ClusterSpec:
 def _simulated_config_problems(spec: ClusterSpec) -> list[str]:
     if not spec.simulated_config:
         return []
-    from pybernetes.services.nodeagent.simulated.settings import read
+    from pybernetes.services.nodeagent.simulated.settings import read as read_simulated
 
     try:
-        read(Path(spec.simulated_config), spec.simulated_nodes)
+        read_simulated(Path(spec.simulated_config), spec.simulated_nodes)
     except ConfigError as error:
         return [f"--simulated-config: {error}"]
     return []

@@ -134,9 +134,9 @@ def end(pids: Iterable[int], grace_s: float) -> bool:
 
 def _signal_and_wait(pids: set[int], signals: Iterable[int], wait_s: float) -> set[int]:
     """Send signals; return the processes that have not exited after `wait_s`."""
-    for pid, number in product(pids, signals):
+    for pid, signal_number in product(pids, signals):
         with suppress(ProcessLookupError):
-            os.kill(pid, number)
+            os.kill(pid, signal_number)
     until_s = time.monotonic() + wait_s
     return {pid for pid in pids if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
 
@@ -146,7 +146,9 @@ def end_supervisor(run: Path, supervisor: int | None, grace_s: float) -> bool:
     if not supervisor:
         return False
     was_killed = end([supervisor], grace_s)
-    return not was_killed and not any(run.glob("*.pid"))
+    if was_killed:
+        return False
+    return not any(run.glob("*.pid"))
 
 
 def terminate_all(run: Path, grace_s: float) -> None:
@@ -173,8 +175,12 @@ def discard_pods(run: Path) -> None:
 
 def supervised() -> set[Path]:
     """Return the data directories of all supervisors on this machine."""
-    command_parts = (command.partition(SUPERVISE) for command in command_lines())
-    return {Path(directory.strip()) for _, prefix, directory in command_parts if prefix}
+    data_dirs = set()
+    for command in command_lines():
+        if SUPERVISE in command:
+            _, _, data_dir = command.partition(SUPERVISE)
+            data_dirs.add(Path(data_dir.strip()))
+    return data_dirs
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:

@@ -129,7 +129,8 @@ class ClusterSpec(ClusterSettings):
             return ""
         services = ipaddress.IPv4Network(self.service_cidr)
         size = services.num_addresses >> LOAD_BALANCER_BITS
-        return f"{services[-size]}/{services.prefixlen + LOAD_BALANCER_BITS}"
+        first_address = services[-size]
+        return f"{first_address}/{services.prefixlen + LOAD_BALANCER_BITS}"
 
     @property
     def has_rootless_network(self) -> bool:
@@ -233,15 +234,15 @@ class ClusterSpec(ClusterSettings):
         """
         flag_name = flag.removeprefix("--").partition("=")[0]
         suffix = "_" + flag_name.replace("-", "_").upper()
-        is_set = self.kind_nodes and any(name.endswith(suffix) for name in self.environment)
-        return () if is_set else (flag,)
+        is_patched = self.kind_nodes and any(name.endswith(suffix) for name in self.environment)
+        return () if is_patched else (flag,)
 
     def node_name(self, number: int) -> str:
         """Return the name of the Node object of node `number`, whose process is node-NUMBER."""
         if self.machine and number == 1:
             return self.machine
-        is_kind = number <= len(self.kind_nodes)
-        return str(self.kind_nodes[number - 1]["name"]) if is_kind else f"node-{number}"
+        is_kind_node = number <= len(self.kind_nodes)
+        return str(self.kind_nodes[number - 1]["name"]) if is_kind_node else f"node-{number}"
 
     def subnet(self, index: int) -> str:
         """Return a /24 of the pod network."""
@@ -337,11 +338,11 @@ def _parse(text: str, data_dir: Path) -> ClusterSpec:
         data_dir = locate(data_dir, recorded_dir)
         # Settings may name files in the data directory, which have moved with it.
         content = json.loads(text.replace(_json_prefix(recorded_dir), _json_prefix(data_dir)))
-    types: Any = {spec_field.name: spec_field.type for spec_field in fields(ClusterSpec)}
-    values = {key: value for key, value in content.items() if key in types}
+    field_types: Any = {spec_field.name: spec_field.type for spec_field in fields(ClusterSpec)}
+    values = {key: value for key, value in content.items() if key in field_types}
     values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))
     for key, value in values.items():
-        if types[key] in (int, str, bool) and not isinstance(value, types[key]):
+        if field_types[key] in (int, str, bool) and not isinstance(value, field_types[key]):
             raise TypeError(f"{key} has the wrong type")
     return ClusterSpec(**values)
 
@@ -364,9 +365,7 @@ def _with_fence_marker(spec: ClusterSpec) -> ClusterSpec:
 
 
 def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
-    """Return the numbers N of the marker files in a directory that are named `node-N` +
-    `suffix`.
-    """
+    """Return the number N of each file in a directory that is named `node-N` plus `suffix`."""
     files = (file for file in directory.glob("node-*") if file.suffix == suffix)
     return tuple(sorted(int(file.stem.removeprefix("node-")) for file in files))
 
@@ -374,8 +373,14 @@ def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
 def _is_leftover(path: Path) -> bool:
     """Return whether a file may be in a data directory that has no cluster yet."""
     # `kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here.
-    is_unused = path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
-    return is_unused or path.name in (CLUSTERS, KIND_LOGINS) or path.name.endswith(".partial")
+    is_empty_kubeconfig = (
+        path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
+    )
+    return (
+        is_empty_kubeconfig
+        or path.name in (CLUSTERS, KIND_LOGINS)
+        or path.name.endswith(".partial")
+    )
 
 
 def save(spec: ClusterSpec) -> None:
@@ -433,7 +438,7 @@ def _refuse_impossible_changes(
         old = getattr(saved, name)
         new = getattr(desired, name)
         if name in explicit_fields and new != old:
-            flag = flag_of(name.removesuffix("_ipv6"))
+            flag = flag_of(name.removesuffix("_ipv6"))  # --service-cidr sets both ranges
             advice = "delete the cluster with `pybernetes down --purge`"
             if name == "nodes":
                 advice = "add machines with `pybernetes join` on each"

@@ -54,11 +54,10 @@ from .status_watchers import StatusWatchers
 
 STOP_GRACE_S = 8.0
 """The grace period between SIGTERM and SIGKILL; longer than a service's own drain."""
-CLOSED_FROM_S = 0.5
+CLOSE_LISTENERS_FROM_DELAY_S = 0.5
 """From this restart delay on, a child's listeners are closed, so that its clients fail over."""
 PIPE_BYTES = 65_536
-STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
-"""A child's state, by the report that it has sent through its pipe."""
+STATE_BY_REPORT = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
 
 class Backups(Protocol):
@@ -83,19 +82,19 @@ class Supervisor:
         """The `sockets` stay open while the cluster is up. The first is the control socket."""
         self._spec = spec
         self._held_sockets = sockets
-        self._control = sockets[0]
+        self._control_socket = sockets[0]
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
         self._renewal = Renewal()
         self._load_backups = load_backups
         self._backups: Backups | None = None
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
-        self._pipes: dict[str, int] = {}
+        self._report_pipes: dict[str, int] = {}
         """The read end of each child's pipe, by name."""
-        self._watchers = StatusWatchers(self._selector, self._processes.encode)
+        self._status_watchers = StatusWatchers(self._selector, self._processes.encode)
         self._must_stop = False
         self._must_reload = False
-        self._check_due_s = 0.0
+        self._liveness_due_s = 0.0
         self._has_network = False
         """Whether `_start_network` has succeeded, and the network has not exited since."""
 
@@ -113,8 +112,10 @@ class Supervisor:
         crashes.report_through(self._spec.run / crashes.LINK)
         if owner is not None:
             self._watch_owner(owner)
-        self._control.setblocking(False)
-        self._selector.register(self._control, selectors.EVENT_READ, self._watchers.accept)
+        self._control_socket.setblocking(False)
+        self._selector.register(
+            self._control_socket, selectors.EVENT_READ, self._status_watchers.accept
+        )
         self._start_all(issuing)
         # Startup is over. Exempt its objects from garbage collection, and release spare memory.
         gc.freeze()
@@ -167,19 +168,20 @@ class Supervisor:
     def _poll_once(self, wait_s: float) -> None:
         """Run one iteration of the loop: wait for events, and handle them."""
         # Wake up in time for the next liveness check, and for the next scheduled start of a child.
-        due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
+        due_s = min(self._liveness_due_s, self._processes.next_due_s() or self._liveness_due_s)
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
-            if self._selector.get_map().get(key.fd) is key:  # not closed in this iteration
+            is_still_open = self._selector.get_map().get(key.fd) is key  # a handler may close it
+            if is_still_open:
                 handler = key.data
                 handler(key.fileobj)
         for child in self._processes.due(time.monotonic()):
             self._start(child)
-        if time.monotonic() >= self._check_due_s:
-            self._check_due_s = time.monotonic() + CHECK_INTERVAL_S
+        if time.monotonic() >= self._liveness_due_s:
+            self._liveness_due_s = time.monotonic() + CHECK_INTERVAL_S
             self._check_liveness()
-        if self._watchers.sockets:
-            self._watchers.publish()
+        if self._status_watchers.sockets:
+            self._status_watchers.publish()
 
     def _poll_backups(self) -> None:
         if self._backups is None and self._spec.backup_to:
@@ -205,12 +207,12 @@ class Supervisor:
 
     def _handle_signals(self) -> None:
         """Install handlers that only set a flag; a pipe wakes the loop, which acts on it."""
-        wake, notify = nonblocking_pipe()
-        signal.set_wakeup_fd(notify)
+        read_end, write_end = nonblocking_pipe()
+        signal.set_wakeup_fd(write_end)
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._request_stop)
         signal.signal(signal.SIGUSR1, self._request_reload)
-        self._selector.register(wake, selectors.EVENT_READ, lambda _: os.read(wake, 4096))
+        self._selector.register(read_end, selectors.EVENT_READ, lambda _: os.read(read_end, 4096))
 
     def _request_stop(self, _number: int, _frame: object) -> None:
         self._must_stop = True
@@ -227,13 +229,13 @@ class Supervisor:
                 f"--owner: Invalid value: {owner}: there is no such process"
             ) from error
 
-        def end(_: object) -> None:
-            self._close(exit_fd)
+        def on_owner_exit(_: object) -> None:
+            self._unregister_and_close(exit_fd)
             # Have the shutdown remove the pods instead of keeping them, since their owner is gone.
             run_dir.discard_pods(self._spec.run)
             self._must_stop = True
 
-        self._selector.register(exit_fd, selectors.EVENT_READ, end)
+        self._selector.register(exit_fd, selectors.EVENT_READ, on_owner_exit)
 
     # --- processes ---
 
@@ -252,9 +254,9 @@ class Supervisor:
             with predecessor:
                 self._fork(child, {activation.PREDECESSOR: predecessor})
             return
-        if previous := run_dir.pid_of(self._spec.run, child.plan.name):
-            run_dir.end([previous], grace_s=0)
-        self._fork(child, {})
+        if leftover_pid := run_dir.pid_of(self._spec.run, child.plan.name):
+            run_dir.end([leftover_pid], grace_s=0)
+        self._fork(child, connections={})
 
     def _fork(self, child: Child, connections: dict[str, socket.socket]) -> None:
         """Fork a child with its listeners and `connections`, and watch for its reports and exit."""
@@ -284,15 +286,15 @@ class Supervisor:
             return
         finally:
             os.close(write_end)
-        self._pipes[plan.name] = read_end
-        self._selector.register(read_end, selectors.EVENT_READ, lambda _: self._read_states(child))
+        self._report_pipes[plan.name] = read_end
+        self._selector.register(read_end, selectors.EVENT_READ, lambda _: self._read_reports(child))
         exit_fd = exit_descriptor(pid)
         self._selector.register(exit_fd, selectors.EVENT_READ, lambda _: self._reap(child, exit_fd))
         child.start(pid, time.monotonic())
 
     def _fail_start(self, child: Child, reason: str) -> None:
         """Treat a child that could not be forked as one that has exited at once."""
-        child.start(0, time.monotonic())
+        child.start(pid=0, now_s=time.monotonic())
         self._schedule_restart(child, reason)
 
     def _start_network(self) -> None:
@@ -315,7 +317,7 @@ class Supervisor:
 
         That starts a new network, in which they recreate the pods.
         """
-        self._close(exit_fd)
+        self._unregister_and_close(exit_fd)
         rootless.reap(pid)
         self._has_network = False
         print(f"{NETWORK}: exited; restarting the proxy, the nodes and their pods", flush=True)
@@ -345,37 +347,37 @@ class Supervisor:
         for key in list(self._selector.get_map().values()):
             if isinstance(key.fileobj, int):
                 os.close(key.fileobj)
-        for inherited_socket in (*self._held_sockets, *self._watchers.sockets):
+        for inherited_socket in (*self._held_sockets, *self._status_watchers.sockets):
             inherited_socket.close()
         self._listeners.close_others(name)
         run_dir.close_inherited_lock()
 
-    def _read_states(self, child: Child) -> None:
+    def _read_reports(self, child: Child) -> None:
         """Read a service's state reports from its pipe."""
-        states = os.read(self._pipes[child.plan.name], PIPE_BYTES).decode().split()
-        if not states:
+        reports = os.read(self._report_pipes[child.plan.name], PIPE_BYTES).decode().split()
+        if not reports:
             # The child has closed the pipe. Forget it now, because another child's pipe may reuse
             # the descriptor before `_reap` runs.
-            self._close(self._pipes.pop(child.plan.name))
-        for state in states:
+            self._unregister_and_close(self._report_pipes.pop(child.plan.name))
+        for report in reports:
             child.heartbeat()
-            if state == activation.SERVING:
+            if report == activation.SERVING:
                 child.has_served = True
                 store_data.note_ready(self._spec, child.plan.name)
-            if state in STATES:
-                child.state = STATES[state]
-            elif state == activation.NODE_READY:
+            if report in STATE_BY_REPORT:
+                child.state = STATE_BY_REPORT[report]
+            elif report == activation.NODE_READY:
                 self._processes.nodes_ready.add(child.plan.name)
-            elif state == activation.NODE_NOT_READY:
+            elif report == activation.NODE_NOT_READY:
                 self._processes.nodes_ready.discard(child.plan.name)
 
     def _reap(self, child: Child, exit_fd: int) -> None:
         """Reap a process that has exited, and schedule its restart if needed."""
-        self._close(exit_fd)
+        self._unregister_and_close(exit_fd)
         _, status = os.waitpid(child.pid, 0)
         name = child.plan.name
-        if name in self._pipes:
-            self._close(self._pipes.pop(name))
+        if name in self._report_pipes:
+            self._unregister_and_close(self._report_pipes.pop(name))
         self._processes.nodes_ready.discard(name)
         if child.is_leaving or self._processes.stopping:
             run_dir.forget(self._spec.run, name)
@@ -392,11 +394,11 @@ class Supervisor:
     def _schedule_restart(self, child: Child, reason: str, *, exit_code: int | None = None) -> None:
         child.exit_code = exit_code
         child.end(reason, time.monotonic(), was_killed=exit_code == -signal.SIGKILL)
-        if child.delay_s >= CLOSED_FROM_S:
+        if child.delay_s >= CLOSE_LISTENERS_FROM_DELAY_S:
             self._listeners.close(child.plan.name)
         print(f"{child.plan.name}: {reason}; restart in {child.delay_s:.1f} s", flush=True)
 
-    def _close(self, descriptor: int) -> None:
+    def _unregister_and_close(self, descriptor: int) -> None:
         self._selector.unregister(descriptor)
         os.close(descriptor)
 
@@ -420,32 +422,33 @@ class Supervisor:
         for child in changed:
             if child.pid and child.plan.name.startswith("node-"):
                 os.kill(child.pid, signal.SIGKILL)  # on SIGTERM an agent may stop its pods
-        self._stop(changed)
-        for name in (child.plan.name for child in changed):
+        self._stop_group(changed)
+        for child in changed:
+            name = child.plan.name
             children[name] = Child(desired[name])
             self._start(children[name])
         leaving = [child for name, child in children.items() if name not in desired]
         for name in desired.keys() - children.keys():
             children[name] = Child(desired[name])
             self._start(children[name])
-        self._watchers.publish()
-        self._stop(leaving)
+        self._status_watchers.publish()
+        self._stop_group(leaving)
         for child in leaving:
             del children[child.plan.name]
-        self._watchers.publish()
+        self._status_watchers.publish()
 
     def _stop_all(self) -> None:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
         self._processes.stopping = True
-        self._watchers.publish()
+        self._status_watchers.publish()
         # The first group, with the node agents, stops before the pods. `cleanup.clean` then stops
         # the pods, and calls `stop_services` once no pod needs the other processes.
         before_pods, *after_pods = self._processes.to_stop()
-        self._stop(before_pods)
+        self._stop_group(before_pods)
 
         def stop_services() -> None:
             for group in after_pods:
-                self._stop(group)
+                self._stop_group(group)
             old_proxy.kill(self._spec)
 
         try:
@@ -453,15 +456,15 @@ class Supervisor:
         finally:
             rootless.stop(self._spec)
 
-    def _stop(self, group: Sequence[Child]) -> None:
+    def _stop_group(self, group: Sequence[Child]) -> None:
         """Stop a group of processes, while still supervising the others."""
         for child in group:
             child.is_leaving = True
             self._listeners.close(child.plan.name)
-        for number in (signal.SIGTERM, signal.SIGKILL):
+        for signal_number in (signal.SIGTERM, signal.SIGKILL):
             running = [child for child in group if child.pid]
             for child in running:
-                os.kill(child.pid, number)
+                os.kill(child.pid, signal_number)
                 os.kill(child.pid, signal.SIGCONT)  # a paused child cannot handle SIGTERM
             until_s = time.monotonic() + STOP_GRACE_S
             while any(child.pid for child in running) and time.monotonic() < until_s:

@@ -1,8 +1,7 @@
 """Validates a cluster's spec. Each error names the flag of `pybernetes up` that sets the field.
 
-Many checks parse a value and discard the result: the parser raises ValueError, which `_checking`
-turns into the flag's error. Properties such as `spec.release` and `spec.backup_interval_s` are such
-parsers too.
+Many checks parse a value and discard the result: the parser's ValueError becomes the flag's error.
+Properties such as `spec.release` and `spec.backup_interval_s` are such parsers too.
 
 `spec.machine` is this machine's name in a multi-machine cluster, and is otherwise empty.
 `spec.privileged` means that root has created the cluster.
@@ -60,7 +59,7 @@ def validate(spec: ClusterSpec) -> None:
 
 
 @contextmanager
-def _checking(flag: str, value: str | float) -> Iterator[None]:
+def _errors_as_invalid(flag: str, value: str | float) -> Iterator[None]:
     """Report a ValueError in the block as an invalid value of the flag."""
     try:
         yield
@@ -72,8 +71,8 @@ def _validate_counts(spec: ClusterSpec) -> None:
     runs_own_store = not (spec.worker or spec.etcd_servers)  # a worker has no control plane
     if runs_own_store and spec.stores not in STORES_ALLOWED:
         raise ClusterError(f"--stores: Invalid value: {spec.stores}: must be 1, 3 or 5")
-    least = 0 if spec.has_simulated else 1
-    if not least <= spec.nodes <= NODES_MAX:
+    nodes_min = 0 if spec.has_simulated else 1
+    if not nodes_min <= spec.nodes <= NODES_MAX:
         raise ClusterError(
             f"--nodes: Invalid value: {spec.nodes}: must be 1 to {NODES_MAX}, or 0 with simulated"
             " nodes"
@@ -95,9 +94,9 @@ def _validate_node_size(spec: ClusterSpec) -> None:
         return
     from pybernetes.contracts import node_size  # imported late, to avoid loading `decimal`
 
-    with _checking("--node-cpu", spec.node_cpu):
+    with _errors_as_invalid("--node-cpu", spec.node_cpu):
         node_size.cpu_milli(spec.node_cpu)
-    with _checking("--node-memory", spec.node_memory):
+    with _errors_as_invalid("--node-memory", spec.node_memory):
         node_size.memory_kib(spec.node_memory)
     flag = "--node-cpu" if spec.node_cpu else "--node-memory"
     if spec.machine:
@@ -113,15 +112,15 @@ def _validate_node_size(spec: ClusterSpec) -> None:
 
 def validate_autoscaling(spec: ClusterSpec) -> None:
     """Raise ClusterError for an invalid setting of the node autoscaler."""
-    with _checking("--scale-down-delay", spec.scale_down_delay):
+    with _errors_as_invalid("--scale-down-delay", spec.scale_down_delay):
         if spec.scale_down_delay_s < 0:
             raise ValueError("must not be negative")
-    with _checking("--scale-down-threshold", spec.scale_down_threshold):
+    with _errors_as_invalid("--scale-down-threshold", spec.scale_down_threshold):
         if not 0 <= spec.scale_down_threshold <= 1:
             raise ValueError("must be 0 to 1")
     if not spec.max_nodes:
         return
-    with _checking("--max-nodes", spec.max_nodes):
+    with _errors_as_invalid("--max-nodes", spec.max_nodes):
         for is_wrong, text in (
             (spec.machine, "a multi-machine cluster grows with `pybernetes join` on a new machine"),
             (spec.provider_id, "--provider-id identifies one node"),
@@ -136,9 +135,9 @@ def validate_autoscaling(spec: ClusterSpec) -> None:
 
 def validate_release(spec: ClusterSpec) -> None:
     """Raise ClusterError for an unsupported Kubernetes version or feature gate."""
-    with _checking("--kubernetes-version", spec.kubernetes_version):
+    with _errors_as_invalid("--kubernetes-version", spec.kubernetes_version):
         releases.minor_of(spec.kubernetes_version)
-    with _checking("--feature-gates", spec.feature_gates):
+    with _errors_as_invalid("--feature-gates", spec.feature_gates):
         _ = spec.release
 
 
@@ -153,13 +152,13 @@ def _validate_choices(spec: ClusterSpec) -> None:
 
 
 def _validate_cidrs(spec: ClusterSpec) -> None:
-    with _checking("--service-cidr", spec.service_cidrs):
+    with _errors_as_invalid("--service-cidr", spec.service_cidrs):
         if ":" in spec.service_cidr:
             raise ValueError("the first range must be IPv4, since pods have no IPv6")
         if spec.service_cidr_ipv6 and ipaddress.ip_network(spec.service_cidr_ipv6).version != 6:
             raise ValueError("the second range must be IPv6")
     for flag, cidr in (("--pod-cidr", spec.pod_cidr), ("--service-cidr", spec.service_cidr)):
-        with _checking(flag, cidr):
+        with _errors_as_invalid(flag, cidr):
             if ipaddress.IPv4Network(cidr).prefixlen != 16:
                 raise ValueError("must be a /16")
     if spec.pod_cidr == spec.service_cidr:
@@ -167,36 +166,36 @@ def _validate_cidrs(spec: ClusterSpec) -> None:
 
 
 def _validate_api_access(spec: ClusterSpec) -> None:
-    with _checking("--api-address", spec.api_address):
+    with _errors_as_invalid("--api-address", spec.api_address):
         if ipaddress.IPv4Address(spec.api_address).is_unspecified:
             raise ValueError("must be a specific address of this machine")
-    with _checking("--api-port", spec.api_port):
+    with _errors_as_invalid("--api-port", spec.api_port):
         if not 1 <= spec.api_port <= names.PORT_MAX:
             raise ValueError(f"must be 1 to {names.PORT_MAX}")
     if not spec.context:
         raise ClusterError("--context: Required value")
     least = CERTIFICATE_LIFETIME_MIN_S
     most = CERTIFICATE_LIFETIME_MAX_S
-    with _checking("--certificate-lifetime", spec.certificate_lifetime):
+    with _errors_as_invalid("--certificate-lifetime", spec.certificate_lifetime):
         if not least <= spec.certificate_lifetime_s <= most:
             raise ValueError(f"must be {least}s to {most // 3600}h")
 
 
 def _validate_traffic(spec: ClusterSpec) -> None:
     for cidr in filter(None, spec.no_masquerade.split(",")):
-        with _checking("--no-masquerade", cidr):
+        with _errors_as_invalid("--no-masquerade", cidr):
             ipaddress.IPv4Network(cidr.strip())
     if spec.no_masquerade and not spec.privileged:
         raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
-    with _checking("--ingress", spec.ingress):
+    with _errors_as_invalid("--ingress", spec.ingress):
         ingress_ports.parse(spec.ingress)
     if spec.load_balancer_cidr:
-        with _checking("--load-balancer-cidr", spec.load_balancer_cidr):
+        with _errors_as_invalid("--load-balancer-cidr", spec.load_balancer_cidr):
             ipaddress.IPv4Network(spec.load_balancer_cidr)
 
 
 def _validate_backups(spec: ClusterSpec) -> None:
-    with _checking("--backup-interval", spec.backup_interval):
+    with _errors_as_invalid("--backup-interval", spec.backup_interval):
         if spec.backup_interval_s < 1:
             raise ValueError("must be at least 1s")
     if spec.backup_keep < 1:

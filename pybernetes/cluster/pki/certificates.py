@@ -43,14 +43,16 @@ class Issuing:
         self._pid = 0  # 0 while there is no child to wait for
         self._pipe: int | None = None
         """The child writes one byte to this pipe once the services have their certificates."""
-        if spec.worker or _is_current(spec):
+        if spec.worker or _last_check_holds(spec):
             return
         self._pipe, write_end = os.pipe()
 
         def notify_parent() -> None:
             os.write(write_end, b".")
 
-        self._pid = forks.fork(lambda: make(spec, is_running=is_running, on_services=notify_parent))
+        self._pid = forks.fork(
+            lambda: make(spec, is_running=is_running, on_services_issued=notify_parent)
+        )
         os.close(write_end)
 
     def wait_for_services(self) -> None:
@@ -78,16 +80,16 @@ class Issuing:
 
 
 def make(
-    spec: ClusterSpec, *, is_running: bool, on_services: Callable[[], object] = lambda: None
+    spec: ClusterSpec, *, is_running: bool, on_services_issued: Callable[[], object] = lambda: None
 ) -> int:
     """Issue the certificates that are missing or due. Runs in a fork, and returns its exit code.
 
-    A running cluster keeps its private keys unless the CA has changed. `on_services` is called once
-    the services have their certificates.
+    A running cluster keeps its private keys unless the CA has changed. `on_services_issued` is
+    called once the services have their certificates.
     """
     try:
         with locked(spec):
-            _make(spec, on_services, is_running=is_running)
+            _issue_and_record(spec, on_services_issued, is_running=is_running)
     except (OSError, ValueError, ClusterError) as error:
         print(f"pybernetes: cannot issue certificates: {error}", file=sys.stderr)
         return 1
@@ -99,8 +101,8 @@ def update(spec: ClusterSpec) -> None:
 
     Raises ClusterError, OSError, ValueError.
     """
-    if not _is_current(spec):
-        _make(spec, lambda: None, is_running=True)
+    if not _last_check_holds(spec):
+        _issue_and_record(spec, on_services_issued=lambda: None, is_running=True)
 
 
 @contextmanager
@@ -132,7 +134,9 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
             )
 
 
-def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
+def _issue_and_record(
+    spec: ClusterSpec, on_services_issued: Callable[[], object], *, is_running: bool
+) -> None:
     """Issue the certificates, and write checked.json.
 
     If a key rotation has saved new CA or key files, `installing` first writes them to pki/.
@@ -142,13 +146,15 @@ def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: b
     since = SystemClock().now()
     with rotation_state.installing(spec):
         require_cas(spec, is_running=is_running)
-        until = _issue(spec, on_services, is_running=is_running)
+        until = _issue(spec, on_services_issued, is_running=is_running)
     times = {"since": since.timestamp(), "until": until.timestamp()}
     check = {"wanted": _spec_digest(spec), "files": _file_stats(spec), **times}
     replace_file(spec.pki / CHECK_FILE, orjson.dumps(check))
 
 
-def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> datetime:
+def _issue(
+    spec: ClusterSpec, on_services_issued: Callable[[], object], *, is_running: bool
+) -> datetime:
     """Issue the certificates and write the kubeconfig; return when the first renewal is due."""
     from .issuer import issue, make_ca, make_signing_key, renewal_time
 
@@ -159,7 +165,7 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
     admin_last = sorted(certificates(spec), key=lambda subject: subject.file_name == ADMIN)
     for subject in admin_last:
         if subject.file_name == ADMIN:
-            on_services()
+            on_services_issued()
         directory_of_ca = spec.pki / subject.authority
         # `make_ca` loads the CA if it exists, and `issue` keeps a certificate that is still good.
         files = issue(
@@ -197,25 +203,28 @@ def _last_check(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _spec_digest(spec: ClusterSpec) -> str:
-    inputs = (certificates(spec), CA_NAMES, spec.name, _server(spec), str(spec.data_dir))
+    inputs = (
+        certificates(spec),
+        CA_NAMES,
+        spec.name,
+        _api_address_for_digest(spec),
+        str(spec.data_dir),
+    )
     text = repr(inputs) + spec.certificate_lifetime + spec.context
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _server(spec: ClusterSpec) -> int | str:
-    """Return the API server's address for the digest.
-
-    On loopback it is only the port, so that the digests which earlier releases saved still match.
-    """
+def _api_address_for_digest(spec: ClusterSpec) -> int | str:
+    """On loopback, return only the port, so that earlier releases' digests still match."""
     is_loopback = spec.api_address == LOOPBACK
     return spec.api_port if is_loopback else f"{spec.api_address}:{spec.api_port}"
 
 
 def _file_stats(spec: ClusterSpec) -> list[list[int | str]]:
     """Return the stat data of the certificates, keys and kubeconfig, to detect changes."""
-    everything = sorted(spec.pki.rglob("*"))
+    all_paths = sorted(spec.pki.rglob("*"))
     pki_files = [
-        path for path in everything if path.suffix in (".crt", ".key") or path.name == ROTATION
+        path for path in all_paths if path.suffix in (".crt", ".key") or path.name == ROTATION
     ]
     return [_stat_of(file) for file in (spec.kubeconfig, *pki_files)]
 
@@ -225,7 +234,7 @@ def _stat_of(file: Path) -> list[int | str]:
     return [str(file), stat.st_ino, stat.st_size, stat.st_mtime_ns]
 
 
-def _is_current(spec: ClusterSpec) -> bool:
+def _last_check_holds(spec: ClusterSpec) -> bool:
     """Return whether checked.json still holds: for this spec, these files and this time."""
     try:
         files = _file_stats(spec)

@@ -61,13 +61,15 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
             raise ValueError(f"{key_file}: {error}") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError(f"{key_file}: not an elliptic-curve key")
-        return Authority(certificate, key, cert_file, _chain(directory / CROSS_SIGNED, key))
+        return Authority(
+            certificate, key, cert_file, _read_cross_signed(directory / CROSS_SIGNED, key)
+        )
     key = ec.generate_private_key(ec.SECP256R1())
     subject = subject_of(name)
-    builder = _ca_builder(subject, subject, key, (clock or SystemClock()).now())
+    builder = _ca_builder(subject, issuer=subject, key=key, now=(clock or SystemClock()).now())
     certificate = builder.sign(key, hashes.SHA256())
-    _write(key_file, _pem_of_key(key), 0o600)
-    _write(cert_file, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+    _write(key_file, _pem_of_key(key), mode=0o600)
+    _write(cert_file, certificate.public_bytes(serialization.Encoding.PEM), mode=0o644)
     return Authority(certificate, key, cert_file)
 
 
@@ -75,11 +77,11 @@ def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, b
     """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = subject_of(name)
-    self_signed = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
-    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
+    self_signed = _ca_builder(subject, issuer=subject, key=key, now=now).sign(key, hashes.SHA256())
+    old_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
     cross_signed = (
-        _ca_builder(subject, old.certificate.subject, key, now)
-        .add_extension(issuer, critical=False)
+        _ca_builder(subject, issuer=old.certificate.subject, key=key, now=now)
+        .add_extension(old_key_id, critical=False)
         .sign(old.key, hashes.SHA256())
     )
     pem = serialization.Encoding.PEM
@@ -90,14 +92,14 @@ def _ca_builder(
     subject: x509.Name, issuer: x509.Name, key: Key, now: datetime
 ) -> x509.CertificateBuilder:
     return (
-        _builder(subject, issuer, key.public_key(), now, AUTHORITY_VALIDITY)
+        _certificate_builder(subject, issuer, key.public_key(), now, AUTHORITY_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_key_usage(authority=True), critical=True)
+        .add_extension(_key_usage(is_ca=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )
 
 
-def _chain(file: Path, key: Key) -> bytes:
+def _read_cross_signed(file: Path, key: Key) -> bytes:
     """Return the cross-signed CA certificate in `file` if it certifies `key`; otherwise b""."""
     try:
         pem = file.read_bytes()
@@ -114,7 +116,7 @@ def new_signing_key() -> bytes:
 def make_signing_key(file: Path) -> None:
     """Create the service account signing key if it is missing."""
     if not file.exists():
-        _write(file, new_signing_key(), 0o600)
+        _write(file, new_signing_key(), mode=0o600)
 
 
 def issue(
@@ -144,17 +146,18 @@ def issue(
     stem = file_name or name.replace(":", "-")
     files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
     old_key = _read_key(files.key)
-    if is_rsa and not keep_key and not isinstance(old_key, rsa.RSAPrivateKey):
-        old_key = None  # the wrong type of key: replace it, even if its certificate is current
+    has_wrong_key_type = is_rsa and not isinstance(old_key, rsa.RSAPrivateKey)
+    if has_wrong_key_type and not keep_key:
+        old_key = None  # replace it, even if its certificate is current
     if old_key is not None and _is_reusable(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    if files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority):
-        keep_key = False
-    key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
+    has_ca_changed = files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority)
+    may_reuse_key = keep_key and not has_ca_changed
+    key = old_key if may_reuse_key and old_key else _new_key(is_rsa=is_rsa)
     pem = _sign(authority, subject_of(name, organizations), sans, key.public_key(), now, lifetime)
     if key is not old_key:
-        _write(files.key, _pem_of_key(key), 0o600)
-    _write(files.cert, pem, 0o644)
+        _write(files.key, _pem_of_key(key), mode=0o600)
+    _write(files.cert, pem, mode=0o644)
     return files
 
 
@@ -163,7 +166,7 @@ def public_key(file: Path) -> bytes:
     key = _read_key(file)
     if key is None:
         key = _new_key(is_rsa=False)
-        _write(file, _pem_of_key(key), 0o600)
+        _write(file, _pem_of_key(key), mode=0o600)
     form = serialization.PublicFormat.SubjectPublicKeyInfo
     return key.public_key().public_bytes(serialization.Encoding.PEM, form)
 
@@ -184,10 +187,11 @@ def reissue(
     now = SystemClock().now()
     subject = subject_of(name, organizations)
     if b"CERTIFICATE" in pem:
-        old = x509.load_pem_x509_certificates(pem)
-        if subject_in(old[0]) == subject and _is_current(old, authority, sans, now, lifetime):
+        chain = x509.load_pem_x509_certificates(pem)
+        leaf = chain[0]
+        if subject_in(leaf) == subject and _needs_no_renewal(chain, authority, sans, now, lifetime):
             return None
-        key: object = old[0].public_key()
+        key: object = leaf.public_key()
     else:
         key = serialization.load_pem_public_key(pem)
     if not isinstance(key, ec.EllipticCurvePublicKey):
@@ -205,9 +209,9 @@ def _sign(
 ) -> bytes:
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = (
-        _builder(subject, authority.certificate.subject, key, now, lifetime)
+        _certificate_builder(subject, authority.certificate.subject, key, now, lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_key_usage(authority=False), critical=True)
+        .add_extension(_key_usage(is_ca=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()),
@@ -281,20 +285,17 @@ def _is_reusable(
     except (FileNotFoundError, ValueError):
         return False
     matches_key = chain[0].public_key() == key.public_key()
-    return matches_key and _is_current(chain, authority, sans, now, lifetime)
+    return matches_key and _needs_no_renewal(chain, authority, sans, now, lifetime)
 
 
-def _is_current(
+def _needs_no_renewal(
     chain: Sequence[x509.Certificate],
     authority: Authority,
     sans: Sequence[str],
     now: datetime,
     lifetime: timedelta,
 ) -> bool:
-    """Return whether a certificate needs no renewal.
-
-    It must have this CA, these SANs and at most this lifetime, and must not be due.
-    """
+    """A certificate must have this CA, these SANs and at most this lifetime, and not be due."""
     certificate, *intermediates = chain
     chain_pem = b"".join(ca.public_bytes(serialization.Encoding.PEM) for ca in intermediates)
     if chain_pem != authority.chain:
@@ -317,7 +318,7 @@ def _is_current(
     return actual_sans == desired_sans and is_before_renewal and fits_lifetime
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     key: PublicKey,
@@ -342,11 +343,11 @@ def _general_name(san: str) -> x509.GeneralName:
         return x509.DNSName(san)
 
 
-def _key_usage(*, authority: bool) -> x509.KeyUsage:
+def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
-        key_cert_sign=authority,
-        crl_sign=authority,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,

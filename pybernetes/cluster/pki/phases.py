@@ -86,7 +86,8 @@ def advance(state: State, now: str) -> State:
     """Return the next phase of a rotation that has begun."""
     phase = {TRUST: SIGN, SIGN: DROP, DROP: DONE}[state.phase]
     files = dict(state.files)
-    for name in (name for key in state.keys for name in FILES[key]):
+    rotated_files = [name for key in state.keys for name in FILES[key]]
+    for name in rotated_files:
         pem_blocks = blocks(files[name])
         if phase == SIGN:  # the new block moves to the front
             files[name] = "".join([*pem_blocks[-1:], *pem_blocks[:-1]])

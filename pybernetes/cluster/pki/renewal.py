@@ -39,7 +39,7 @@ class Renewal:
             return
         if self._issuer_pid:
             pid, status = os.waitpid(self._issuer_pid, os.WNOHANG)
-            if pid == 0:
+            if pid == 0:  # the fork is still running
                 return
             self._issuer_pid = 0
             if status == 0:
@@ -93,12 +93,12 @@ def _earliest_expiry(files: Iterable[Path]) -> str:
 
     from pybernetes.formats.x509 import end_of
 
-    def end(file: Path) -> datetime:
+    def expiry_of(file: Path) -> datetime:
         first_certificate = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         return end_of(ssl.PEM_cert_to_DER_cert(first_certificate))
 
     try:
-        return timestamps.format(min(map(end, files)))
+        return timestamps.format(min(map(expiry_of, files)))
     except (OSError, ValueError):
         return ""
 

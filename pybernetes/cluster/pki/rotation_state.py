@@ -87,7 +87,8 @@ def installing(spec: ClusterSpec) -> Iterator[None]:
     The caller reissues the certificates in the block. Raises ClusterError, OSError.
     """
     state = load(spec)
-    for name in (name for key in state.keys for name in FILES[key] if name in state.files):
+    names_to_write = [name for key in state.keys for name in FILES[key] if name in state.files]
+    for name in names_to_write:
         path = spec.pki / name
         content = state.files[name]
         if not content:
