@@ -17,9 +17,9 @@ from ..config import Config
 from ..core.members import Member, Members, address
 from ..core.state import State
 from ..raft.journal import FIRST_INDEX
+from ..raft.member_query import fetch_members
 from ..raft.membership import member_name
 from ..raft.messages import MembersResponse
-from ..raft.peers import fetch_members
 from ..storage.directory import FORMAT, Owner, WrongDirectory, read_owner, write_owner
 from ..storage.snapshots import SnapshotFiles
 

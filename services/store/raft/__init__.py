@@ -3,6 +3,7 @@
 Three modules wrap each other, and the others help them:
 
     node      what the rest of the store uses: proposes commands and applies committed ones
-    engine    corrects and extends pysyncobj's protocol, without I/O
+    engine    corrects and extends pysyncobj's protocol, without I/O; its roles are in
+              `elections`, `follower` and `leader`
     library   the only code that touches pysyncobj
 """

@@ -12,8 +12,8 @@ its log, sockets and clock, and this module substitutes ours:
 For example, `_send_entries(peer, 7, 9)` exposes only the entries 7 to 9. pysyncobj then sends all
 that it sees after entry 7, and so builds one AppendEntries with 8 and 9, however long the log is.
 
-`engine.Engine` subclasses `Library`, calls its underscored methods and filters its messages.
-docs/store.md lists every defect of pysyncobj that the two work around.
+`engine.Engine` and its roles subclass `Library`, call its underscored methods and filter its
+messages. docs/store.md lists every defect of pysyncobj that they work around.
 """
 
 import math

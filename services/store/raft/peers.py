@@ -13,23 +13,24 @@ checks the Hello, registers the connection, and passes each message to `_receive
 
 import asyncio
 import ssl
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from itertools import chain
 from typing import Protocol
 
-from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
+from pybernetes.component.tls import TlsFiles
 from pybernetes.logs import get_logger
 from pybernetes.tasks import TaskGroup, until_tick_s
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.ca_bundles import CHECK_S
-from pybernetes.transport.key_pairs import ReloadingContext
 from pybernetes.transport.listener import Listener as SocketServer
 from pybernetes.transport.listener import listen as listen_on
 from pybernetes.transport.tcp import end_when_unacknowledged
 
 from ..core.members import Member, address
 from . import messages
+from .handshake import NotAMember, verify_hello
+from .member_query import fetch_members
 from .messages import (
     Ack,
     Append,
@@ -44,9 +45,14 @@ from .messages import (
     Refused,
     Removed,
 )
-
-CONNECT_S = 2.0
-"""Timeout for opening a connection, and for its first message."""
+from .peer_streams import (
+    CONNECT_S,
+    ConnectionLost,
+    read_messages,
+    send_and_close,
+    tls_contexts,
+    write_message,
+)
 
 MEMBERS_POLL_S = 2.0
 """Interval at which a member without a leader requests the member list."""
@@ -66,8 +72,6 @@ OVERLAP_S = 1.0
 
 UNSENT_BYTES_MAX = 64 << 20
 """Maximum send buffer per peer; beyond it the peer is disconnected and catches up later."""
-
-READ_BYTES = 256 << 10
 
 log = get_logger("peers")
 
@@ -99,7 +103,7 @@ class Peers:
         self._id = id
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
-        self._server_tls, self._client_tls = _tls_contexts(tls)
+        self._server_tls, self._client_tls = tls_contexts(tls)
         self._members: tuple[Member, ...] = ()  # according to the local Raft state
         self._discovered: dict[int, Member] = {}  # according to peers, by ID
         self._last_raft_traffic_s = float("-inf")  # when replication last worked
@@ -196,7 +200,7 @@ class Peers:
             if asyncio.get_running_loop().time() - self._last_raft_traffic_s < MEMBERS_POLL_S:
                 continue
             for writer in self._writers.values():
-                _write(writer, self._hello)  # a write detects a dead peer
+                write_message(writer, self._hello)  # a write detects a dead peer
             addresses = chain.from_iterable(map(self._addresses, self._peers.values()))
             for peer_address in dict.fromkeys(addresses):
                 response = await fetch_members((peer_address,), self._tls)
@@ -215,7 +219,7 @@ class Peers:
             log.warning("peer takes nothing in; cutting it off", peer=peer)
             writer.transport.abort()
             return False
-        _write(writer, message)
+        write_message(writer, message)
         return True
 
     def is_connected(self, peer: str) -> bool:
@@ -270,25 +274,32 @@ class Peers:
         peer = None
         try:
             end_when_unacknowledged(writer.transport, ACK_TIMEOUT_S, probes=True)
-            _write(writer, self._hello)
+            write_message(writer, self._hello)
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):
-                received = await _read_messages(reader, frames)
+                received = await read_messages(reader, frames)
             greeting = received[0] if received else None
             response = self._non_member_response(greeting)
             if response is not None:
-                await _send_and_close(writer, response)
+                await send_and_close(writer, response)
                 return False
             if dialed is None and isinstance(greeting, Hello) and greeting.id not in self._peers:
                 await self._query_unknown_peer(greeting, reader, writer, frames)
-            peer = self._verify_hello(greeting, writer, dialed)
+            peer = verify_hello(
+                greeting,
+                writer,
+                own_hello=self._hello,
+                peers=self._peers,
+                dialed=dialed,
+                uses_tls=self._server_tls is not None,
+            )
             self._register(peer, writer)
             for message in received[1:]:
                 self._receive(peer, writer, message)
-            while received := await _read_messages(reader, frames):
+            while received := await read_messages(reader, frames):
                 for message in received:
                     self._receive(peer, writer, message)
-        except (_ConnectionLost, TimeoutError, MalformedFrame, _NotAMember) as error:
+        except (ConnectionLost, TimeoutError, MalformedFrame, NotAMember) as error:
             log.info("peer connection ended", peer=peer or dialed or "unknown", reason=str(error))
         finally:
             if peer is not None:
@@ -312,15 +323,15 @@ class Peers:
         """
         if (hello.protocol, hello.cluster) != (self._hello.protocol, self._hello.cluster):
             return
-        _write(writer, MembersRequest(messages.PROTOCOL))
+        write_message(writer, MembersRequest(messages.PROTOCOL))
         async with asyncio.timeout(CONNECT_S):
-            while received := await _read_messages(reader, frames):
+            while received := await read_messages(reader, frames):
                 for response in received:
                     if isinstance(response, MembersResponse):
                         self._merge_members(response)
                         # End this connection. The peer dials again, and is then known if it is a
                         # member.
-                        raise _NotAMember("it has told us who belongs to us")
+                        raise NotAMember("it has told us who belongs to us")
 
     def _merge_members(self, response: MembersResponse) -> bool:
         """Merge a peer's member list; return whether this member has been removed."""
@@ -333,28 +344,6 @@ class Peers:
         if any(self._id == f"{member.id:x}" for member in response.members):
             self.add_discovered(response.members)
         return False
-
-    def _verify_hello(
-        self, greeting: Message | None, writer: asyncio.StreamWriter, dialed: str | None
-    ) -> str:
-        """Return the ID of the peer that sent this first message, or raise _NotAMember."""
-        if not isinstance(greeting, Hello):
-            raise _NotAMember("it did not say hello")
-        if greeting.protocol != self._hello.protocol:
-            raise _NotAMember(f"it speaks protocol {greeting.protocol}, we {self._hello.protocol}")
-        if greeting.cluster != self._hello.cluster:
-            raise _NotAMember(
-                f"{greeting.name} was started with another --initial-cluster: it is of cluster"
-                f" {greeting.cluster:x}, we are of {self._hello.cluster:x}"
-            )
-        member = self._peers.get(greeting.id)
-        if member is None or (dialed and greeting.id != dialed):
-            raise _NotAMember(f"it says that it is {greeting.name!r}, {greeting.id}")
-        certificate = writer.get_extra_info("peercert")
-        name = member.name or greeting.name
-        if self._server_tls is not None and name not in _common_names(certificate):
-            raise _NotAMember(f"its certificate is not that of {name!r}")
-        return greeting.id
 
     def _non_member_response(self, greeting: Message | None) -> Message | None:
         """Return the reply to a caller that only wants the member list, or has been removed.
@@ -400,7 +389,7 @@ class Peers:
         if isinstance(message, Removed):
             self._listener.on_removed()
         elif isinstance(message, MembersRequest):
-            _write(writer, self._members_response())
+            write_message(writer, self._members_response())
         else:
             is_current_connection = self._writers.get(peer) is writer
             # A replaced connection still delivers proposals and refusals. Raft resends the rest.
@@ -414,86 +403,3 @@ class Peers:
                 self._last_raft_traffic_s = asyncio.get_running_loop().time()
             if self.accepts(message):
                 self._listener.on_message(peer, message)
-
-
-class _ConnectionLost(Exception):
-    """A connection ended. Not an OSError, to keep it distinct from the listener's errors."""
-
-
-class _NotAMember(Exception):
-    """The remote end is not a member of this cluster."""
-
-
-def _write(writer: asyncio.StreamWriter, message: Message) -> None:
-    """Send unless the connection has closed, where uvloop would raise. The reader gets EOF."""
-    if not writer.is_closing():
-        writer.write(messages.encode(message))
-
-
-async def _send_and_close(writer: asyncio.StreamWriter, message: Message) -> None:
-    """Send a message, flush it and close the connection."""
-    _write(writer, message)
-    with suppress(OSError, ssl.SSLError):
-        async with asyncio.timeout(CONNECT_S):
-            await writer.drain()
-            writer.close()
-            await writer.wait_closed()
-
-
-async def _read_messages(reader: asyncio.StreamReader, frames: Frames) -> list[Message]:
-    """Read at least one message; return an empty list at EOF."""
-    while True:
-        try:
-            data = await reader.read(READ_BYTES)
-        except (OSError, ssl.SSLError) as error:
-            raise _ConnectionLost(str(error)) from error
-        received = frames.feed(data)
-        if received or not data:
-            return received
-
-
-def _tls_contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingContext | None]:
-    """Return the server's and the client's TLS context; both are None without TLS."""
-    if tls is None:
-        return None, None
-    server = server_ssl_context(tls)
-    server.verify_mode = ssl.CERT_REQUIRED
-    return server, client_ssl_context(tls)
-
-
-def _common_names(certificate: Mapping[str, object] | None) -> set[str]:
-    """Return the common names of a certificate, as the ssl module parses it."""
-    subject = (certificate or {}).get("subject", ())
-    assert isinstance(subject, tuple)
-    return {value for part in subject for key, value in part if key == "commonName"}
-
-
-async def fetch_members(addresses: Iterable[str], tls: TlsFiles | None) -> MembersResponse | None:
-    """Return the member list from the first address that responds, or None."""
-    _, client_tls = _tls_contexts(tls)
-    for peer_address in addresses:
-        host, _, port = peer_address.rpartition(":")
-        try:
-            async with asyncio.timeout(CONNECT_S):
-                reader, writer = await asyncio.open_connection(
-                    host.strip("[]"), int(port), ssl=client_tls
-                )
-                try:
-                    _write(writer, MembersRequest(messages.PROTOCOL))
-                    for response in await _read_until_eof(reader):
-                        if isinstance(response, MembersResponse):
-                            return response
-                finally:
-                    writer.transport.abort()
-        except (OSError, TimeoutError, ssl.SSLError, _ConnectionLost, MalformedFrame) as error:
-            log.info("cannot ask a member", address=peer_address, reason=str(error))
-    return None
-
-
-async def _read_until_eof(reader: asyncio.StreamReader) -> list[Message]:
-    """Read all messages until EOF."""
-    frames = Frames()
-    received = []
-    while more := await _read_messages(reader, frames):
-        received += more
-    return received

@@ -68,3 +68,10 @@ def batch_end(journal: Journal, acknowledged: int, sent: int) -> int:
             break
         end = index
     return end
+
+
+def bare_heartbeat(term: int, commit_index: int) -> Append:
+    """Return an AppendEntries that asserts leadership but names no position in the log."""
+    return Append(
+        term, previous_index=0, previous_term=0, entries=[], commit_index=commit_index, read_round=0
+    )

@@ -9,7 +9,8 @@ import uvloop
 
 from pybernetes.services.store.core.members import Member
 from pybernetes.services.store.raft.messages import Message, Removed, encode
-from pybernetes.services.store.raft.peers import Peers, _write
+from pybernetes.services.store.raft.peer_streams import write_message
+from pybernetes.services.store.raft.peers import Peers
 from pybernetes.testing.ports import free_port
 
 CLUSTER = 7
@@ -142,10 +143,10 @@ def test_write_to_a_closed_connection_is_dropped() -> None:
         near, far = socket.socketpair()
         with far:
             _, writer = await asyncio.open_connection(sock=near)
-            _write(writer, Removed())
+            write_message(writer, Removed())
             writer.close()
             await writer.wait_closed()
-            _write(writer, Removed())
+            write_message(writer, Removed())
             return far.recv(1_024)
 
     assert uvloop.run(main()) == encode(Removed())
