@@ -25,7 +25,8 @@ from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from ..core.gateway.model import Certificate, Port
 from ..core.routes import addresses, ingress
 from ..core.routes.addresses import Published
-from ..core.routes.ingress_hosts import Compiled, Host
+from ..core.routes.ingress_compiled import Compiled
+from ..core.routes.ingress_host_builder import Host
 from ..core.routes.references import Problem
 from .certificates import default_certificate
 from .lookups import Key, Lookups

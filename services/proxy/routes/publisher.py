@@ -9,7 +9,7 @@ Each Gateway is an *owner* here, and so is the Ingress controller. An owner's po
 
 A *number* is a port as the owner declares it; the port that really listens may differ. For example,
 number 80 may be served at 127.0.0.1:8080, which is `{80: 8080}` in `_Owner.localhost_ports`. A
-`Front` is an IP and port that clients connect to, and a `Place` is where a socket for it is bound.
+`Front` is an IP and port that clients connect to.
 
 `publish` recomputes everything for one owner. Whatever affects an owner later, such as a failed
 bind or a lost port, only calls `Lookups.mark` with the owner's key. That marks the owner as stale,
@@ -22,7 +22,6 @@ causes an Event.
 """
 
 import random
-import socket
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import field, replace
 from functools import partial
@@ -36,10 +35,8 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import key_of
 from pybernetes.contracts import ingress_ports
 from pybernetes.linux.files import replace_file
-from pybernetes.linux.rootless_network import port_on_host
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
-from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -49,13 +46,11 @@ from ..core.routes import addresses
 from ..core.routes.addresses import Published
 from ..core.table import LOOPBACK, Front
 from ..gateway.server import GatewayServer
-from ..relay.sockets import Place
 from .lookups import Key, Lookups
+from .port_choice import choose_localhost_ports, choose_service_ports
 from .wiring import Proxy
 from .writer import Writer
 
-FALLBACK_PORTS_MAX = 200
-"""How many ports after the first fallback are tried."""
 _NOBODY = ""
 """The winner of a port that no owner claims."""
 
@@ -155,7 +150,7 @@ class Publisher:
         owner.service = service
         service_ips = addresses.addresses_of(service)
         owner.won_numbers = self._claim_machine_ports(owner_name, owner, numbers if service else [])
-        service_ports, host_aliases = self._choose_service_ports(service_ips, numbers)
+        service_ports, host_aliases = choose_service_ports(self._proxy, service_ips, numbers)
         hosts = addresses.localhost_hosts(ports)  # such as "shop.localhost"
 
         # Listen there.
@@ -319,60 +314,14 @@ class Publisher:
     def _choose_localhost_ports(
         self, owner: _Owner, numbers: list[int], service: Service | None
     ) -> dict[int, int]:
-        """Return a free port on 127.0.0.1 for each port number.
-
-        The ports in the Service's annotation are kept while they are free, so that URLs stay the
-        same.
-        """
-        remembered = addresses.localhost_ports(service)
-        assigned = dict[int, int]()
-        bound_ports = set(_bound_localhost_ports(owner).values())
-        ingress_fixed_ports = ingress_ports.parse(self._proxy.config.ingress).values()
-        # Sockets handed over by the previous proxy in an upgrade are bound, but usable.
-        inherited = self._proxy.engine.network.bound.inherited
-        for number in numbers:
-            previous_port = remembered.get(number) or owner.localhost_ports.get(number)
-            for localhost_port in _localhost_candidates(number, previous_port):
-                is_taken = (
-                    localhost_port in assigned.values() or localhost_port in ingress_fixed_ports
-                )
-                if is_taken or Front(LOOPBACK, localhost_port) in self._used_by_others:
-                    continue
-                place = Place(LOOPBACK, localhost_port)
-                if (
-                    localhost_port in bound_ports
-                    or place.key() in inherited
-                    or _probe_bind(place) is None
-                ):
-                    assigned[number] = localhost_port
-                    break
-        return assigned
-
-    def _choose_service_ports(
-        self, ips: list[str], numbers: list[int]
-    ) -> tuple[dict[int, int], dict[int, int]]:
-        """Return two maps by number: the port to listen on at a Service's IP, and the host's alias.
-
-        The listening port is the number itself, unless that is a privileged port which may not be
-        bound. `port_on_host` then gives an unprivileged substitute, such as 64080 for 80.
-
-        The alias is the port at which programs on the host, outside any pod, reach the Service.
-        The second map holds only the aliases that differ from their number.
-        """
-        if not ips:
-            return {}, {}
-        listening = {}
-        from_host = {}
-        for number in numbers:
-            places = self._proxy.engine.network.places(Front(ips[0], number))
-            place_for_pods = places[0]
-            place_for_host = places[-1]  # the same, unless pods have a rootless network
-            is_privileged = port_on_host(number) != number
-            is_denied = is_privileged and isinstance(_probe_bind(place_for_pods), PermissionError)
-            listening[number] = port_on_host(number) if is_denied else number
-            if place_for_host.port != number:
-                from_host[number] = place_for_host.port
-        return listening, from_host
+        return choose_localhost_ports(
+            self._proxy,
+            numbers,
+            service=service,
+            current_ports=owner.localhost_ports,
+            bound_ports=set(_bound_localhost_ports(owner).values()),
+            used_by_others=self._used_by_others,
+        )
 
     async def _apply_service(self, owner: _Owner, desired: Json) -> None:
         meta = desired["metadata"]
@@ -474,25 +423,3 @@ def _oldest_claimant(claimants: dict[str, _Claim]) -> str:
 
 def _service_key(metadata: Json) -> Key:
     return "Service", metadata["namespace"], metadata["name"]
-
-
-def _localhost_candidates(number: int, remembered: int | None) -> Iterator[int]:
-    """Yield the localhost ports to try: the remembered one, the port's own, then fallbacks."""
-    first_fallback = port_on_host(number)
-    ports = (
-        remembered or number,
-        number,
-        *range(first_fallback, first_fallback + FALLBACK_PORTS_MAX),
-    )
-    return (port for port in dict.fromkeys(ports) if port <= PORT_MAX)
-
-
-def _probe_bind(place: Place) -> OSError | None:
-    """Try to bind an address; return the error, or None if it is free."""
-    try:
-        with place.create(socket.SOCK_STREAM) as sock:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            sock.bind((place.address, place.port))
-    except OSError as error:
-        return error
-    return None

@@ -31,7 +31,8 @@ from . import annotations, ingress_hosts
 from .annotations import Settings
 from .authentication import Secrets, Unread, unread
 from .destinations import Destinations
-from .ingress_hosts import Compiled, Host, Report
+from .ingress_compiled import Compiled, Report
+from .ingress_host_builder import Host
 from .ingress_locations import DEFAULT_HOST
 from .ingress_rules import RuleBuilder, hosts_of, is_annotation_true, is_canary
 from .references import (

@@ -22,10 +22,10 @@ from pybernetes.contracts import ingress_annotations
 from pybernetes.contracts.ingress_annotations import NGINX
 
 from ..gateway.model import ExternalRef, Match, PathChange, Policy, Redirect, Rule, Target
-from . import ingress_hosts, ingress_paths, values
+from . import ingress_paths, values
 from .annotations import Settings
 from .destinations import Destinations
-from .ingress_hosts import Compiled
+from .ingress_compiled import Compiled, to_https
 from .ingress_locations import DEFAULT_HOST, Backend, Entry, Location, NginxView
 from .ingress_paths import Rank, Tier
 from .references import REGEXES_MAX, TOO_MANY_REGEXES, Invalid, Problem, age, checked_regex
@@ -311,7 +311,7 @@ def _http_rule(rule: Rule, settings: Settings, *, has_tls: bool) -> Rule:
     wants_redirect = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
     is_acme_challenge = rule.match.path.removeprefix("(?i)").startswith(_ACME_PATH)
     if wants_redirect and not rule.status and not is_acme_challenge:
-        return ingress_hosts.to_https(rule)
+        return to_https(rule)
     if settings.allow_http:
         return rule
     return Rule(owner=rule.owner, match=rule.match, is_protected=rule.is_protected, status=403)
