@@ -19,6 +19,7 @@ To follow a request such as `kubectl apply`, read these modules in order:
     controllers              system objects, default roles, CRDs and APIServices
     servicers, http          gRPC and REST
     operations, targets      the verbs that both call, and what they act on
+    subresources             binding, eviction and token, for `operations`
     admission, filters       plugins; audit and API Priority and Fairness
     backends                 clients of node agents and webhooks
     auth                     authentication and authorization

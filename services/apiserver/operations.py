@@ -17,7 +17,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.contracts import auto_rollback
-from pybernetes.machinery.errors import ApiError, BadRequest, Invalid, MethodNotAllowed
+from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
@@ -25,11 +25,10 @@ from pybernetes.tasks import TaskGroup
 
 from .auth.authn import User
 from .auth.reviews import Reviews
-from .auth.tokens import TOKEN_REQUEST, TokenRequests
+from .auth.tokens import TokenRequests
 from .backends.sealed_logs import SealedLogs
-from .core import meta, trees
+from .core import meta
 from .core.request_notes import warn_on_error
-from .core.resources import pods
 from .core.served_resources import NOT_ALLOWED_TEXT, ServedResources, check_verb
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
@@ -40,7 +39,8 @@ from .reading.selecting import selection as parse_selection
 from .reading.watches import Watches
 from .reading.watching import Watch, WatchOptions
 from .storage.etcd import partly_done
-from .targets import Selectors, Target
+from .subresources import Subresources
+from .targets import Selectors, Target, check_body_namespace
 from .wire.decode import (
     JSON_TYPE,
     Decoded,
@@ -50,10 +50,9 @@ from .wire.decode import (
 from .wire.decode import complete as normalise_body
 from .wire.decode import options_of as parse_options
 from .wire.decode import read as parse_body
-from .writing.admission_chain import Attributes
 from .writing.apply_configurations import parse_configuration
-from .writing.eviction import CREATED_STATUS, Evictions
-from .writing.ownership import apply_needs_manager, force_needs_apply, set_unstored_managers
+from .writing.eviction import Evictions
+from .writing.ownership import apply_needs_manager, force_needs_apply
 from .writing.pacing import Pacing
 from .writing.patches import PatchRequest, PatchType
 from .writing.registry import Options, Registry, Written
@@ -90,11 +89,9 @@ class Operations:
         self._reader = reader
         self._computed_reader = computed
         self._watches = watches
-        self._evictions = evictions
         self._reviews = reviews
-        self._token_requests = tokens
+        self._subresources = Subresources(resources, registry, evictions, tokens, clock)
         self._unsafe_deletions = unsafe
-        self._clock = clock
         self._pacing = pacing
 
     async def find(self, group: str, version: str, plural: str) -> ResourceType:
@@ -173,11 +170,11 @@ class Operations:
         check_verb(resource_type, target.subresource, "create")
         await self._pacing.wait(target.served.resource)
         if target.subresource == "binding" or plural == "bindings":
-            return await self._bind(target, body, media_type, options, needs_name)
+            return await self._subresources.bind(target, body, media_type, options, needs_name)
         if target.subresource == "eviction":
-            return await self._evict(target, body, media_type, options)
+            return await self._subresources.evict(target, body, media_type, options)
         if target.subresource == "token":
-            return await self._issue_token(target, body, media_type, options)
+            return await self._subresources.issue_token(target, body, media_type, options)
         if target.subresource:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         request_body = parse_body(body, media_type, resource_type.type, options.validation)
@@ -245,7 +242,7 @@ class Operations:
             if needs_name:  # only REST does; a gRPC request names the object outside the body
                 meta.check_has_name(decoded.tree, target.name)
                 meta.match_request_name(decoded.tree["metadata"], target.name)
-                _check_namespace(target, decoded.tree)
+                check_body_namespace(target, decoded.tree)
             written = await self._registry.update(
                 target.served,
                 target.namespace,
@@ -383,27 +380,7 @@ class Operations:
             "apiVersion": options_type.api_version,
             **build_options(options_type),
         }
-        await self._admit(target, tree, Options(), verb="connect")
-
-    async def _admit(
-        self, target: Target, tree: Json, options: Options, verb: str = "create"
-    ) -> None:
-        """Run admission on an object sent to a subresource."""
-        if verb == "create":
-            metadata = tree.setdefault("metadata", {})
-            meta.match_request_namespace(metadata, target.served.resource, target.namespace)
-        attributes = Attributes(
-            user=target.user,
-            verb=verb,
-            resource=target.served.resource,
-            subresource=target.subresource,
-            namespace=target.namespace,
-            name=target.name,
-            new=tree,
-            options=options.for_admission,
-            dry_run=options.dry_run,
-        )
-        await self._registry.admit(attributes)
+        await self._subresources.admit(target, tree, Options(), verb="connect")
 
     def delete_options(
         self, body: bytes, overrides: Json | None, media_type: str = JSON_TYPE
@@ -418,64 +395,6 @@ class Operations:
         """Return a resource's reader; resources without `watch` are computed, not stored."""
         return self._reader if "watch" in resource_type.verbs else self._computed_reader
 
-    async def _bind(
-        self, target: Target, body: bytes, media_type: str, options: Options, needs_name: bool
-    ) -> Written:
-        """Assign a pod to the node that a Binding names."""
-        type_ = self.resources.scheme.kind("", "v1", "Binding")
-        assert type_ is not None
-        decoded = decode(body, media_type, type_, options.validation)
-        with warn_on_error(decoded.warnings):
-            _check_namespace(target, decoded.tree)
-            await self._admit(target, decoded.tree, options)
-            name = trees.name_of(decoded.tree)
-            if not name and not needs_name:  # a gRPC request names the pod outside the body
-                name = target.name
-            if target.name not in ("", name):
-                raise BadRequest("name in URL does not match name in Binding object")
-            pods.check_binding(decoded.tree, self.resources.release)
-            if not name:
-                raise BadRequest("Name parameter required.")
-            await self._registry.modify(
-                self.resources.find("", "v1", "pods"),
-                target.namespace,
-                name,
-                lambda pod: pods.bind(pod, decoded.tree, self._clock.now(), self.resources.release),
-                dry_run=options.dry_run,
-            )
-        return Written(orjson.dumps(CREATED_STATUS), is_new=True, warnings=decoded.warnings)
-
-    async def _evict(
-        self, target: Target, body: bytes, media_type: str, options: Options
-    ) -> Written:
-        decoded = self._decode_subresource(target, body, media_type, options)
-        with warn_on_error(decoded.warnings):
-            _check_namespace(target, decoded.tree)
-            await self._admit(target, decoded.tree, options)
-            written = await self._evictions.evict(
-                target.served, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
-            )
-        return replace(written, warnings=decoded.warnings)
-
-    async def _issue_token(
-        self, target: Target, body: bytes, media_type: str, options: Options
-    ) -> Written:
-        decoded = self._decode_subresource(target, body, media_type, options)
-        # A TokenRequest is never stored, but its response has managedFields.
-        set_unstored_managers(
-            TOKEN_REQUEST, decoded.tree, options.manager, self._clock.now(), "token"
-        )
-        with warn_on_error(decoded.warnings):
-            await self._admit(target, decoded.tree, options)
-            issued = await self._token_requests.issue(target.namespace, target.name, decoded.tree)
-        return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
-
-    def _decode_subresource(
-        self, target: Target, body: bytes, media_type: str, options: Options
-    ) -> Decoded:
-        type_ = self.resources.scheme.type_of(target.served, target.subresource)
-        return decode(body, media_type, type_, options.validation)
-
     def _selection(self, target: Target, selectors: Selectors) -> Selection:
         return parse_selection(
             target.served, target.namespace, selectors.labels, selectors.fields, target.name
@@ -487,9 +406,3 @@ def _with_body_warnings(written: Written, decoded: Decoded) -> Written:
     if not decoded.warnings:
         return written
     return replace(written, warnings=[*decoded.warnings, *written.warnings])
-
-
-def _check_namespace(target: Target, body: Json) -> None:
-    """Raise BadRequest if a request's body names another namespace."""
-    metadata = dict(body.get("metadata") or {})
-    meta.match_request_namespace(metadata, target.served.resource, target.namespace)

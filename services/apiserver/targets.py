@@ -1,9 +1,11 @@
 """What a request acts on. REST and gRPC build these records, and pass them to `Operations`."""
 
+from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 
 from .auth.authn import User
+from .core import meta
 from .core.custom.kind import CustomResource
 
 
@@ -31,3 +33,9 @@ class Selectors:
 
     labels: str = ""
     fields: str = ""
+
+
+def check_body_namespace(target: Target, body: Json) -> None:
+    """Raise BadRequest if a request's body names another namespace."""
+    metadata = dict(body.get("metadata") or {})
+    meta.match_request_namespace(metadata, target.served.resource, target.namespace)
