@@ -152,14 +152,14 @@ class Module:
         if field.map:
             return f"dict[str, {item}]", "{}"
         if field.type is None:
-            return (f"{item} | None", "None") if field.presence else (item, ZERO_VALUES[item])
+            return (f"{item} | None", "None") if field.has_presence else (item, ZERO_VALUES[item])
         if field.type.json == "raw":
             return "Any", "None"
         if field.type.json == "strings":
             return item, "()"
-        if field.type.json == "quantity" and field.value:
+        if field.type.json == "quantity" and field.is_struct_by_value:
             return "str", '""'
-        if field.value and not field.type.json:
+        if field.is_struct_by_value and not field.type.json:
             return item, f"{item}()"
         return f"{item} | None", "None"
 

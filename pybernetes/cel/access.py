@@ -9,7 +9,7 @@ from typing import Any, Final
 from .equality import has_key
 from .errors import EvaluationError
 from .times import parse_duration, parse_timestamp
-from .types import CelType
+from .types import CelType, optional_of
 from .values import NONE, Optional
 
 Frame = list[Any]
@@ -39,7 +39,7 @@ def _bytes(value: Any) -> Any:
         raise EvaluationError("invalid data, expected base64") from None
 
 
-READ: Final[dict[str, Callable[[Any], Any]]] = {
+CONVERTERS: Final[dict[str, Callable[[Any], Any]]] = {
     "double": _double,
     "timestamp": _timestamp,
     "duration": _duration,
@@ -48,17 +48,18 @@ READ: Final[dict[str, Callable[[Any], Any]]] = {
 """Converters from JSON values to CEL values by type kind; CEL values pass through."""
 
 
-def reader(cel_type: CelType) -> Callable[[Any], Any] | None:
+def converter_for(cel_type: CelType) -> Callable[[Any], Any] | None:
     """Return a converter from JSON for a type, including list and map items; None if unneeded.
 
     An object needs none: its fields are converted when they are read. So, unlike in Kubernetes,
     objects are compared as JSON.
     """
-    if cel_type.kind in READ:
-        return READ[cel_type.kind]
+    if cel_type.kind in CONVERTERS:
+        return CONVERTERS[cel_type.kind]
     if cel_type.kind not in ("list", "map"):
         return None
-    convert = reader(cel_type.parameters[-1])  # the type of a list's items, or of a map's values
+    # The type of a list's items, or of a map's values.
+    convert = converter_for(cel_type.parameters[-1])
     if convert is None:
         return None
     if cel_type.kind == "list":
@@ -66,8 +67,8 @@ def reader(cel_type: CelType) -> Callable[[Any], Any] | None:
     return lambda entries: {key: convert(value) for key, value in entries.items()}
 
 
-def missing(key: Any) -> EvaluationError:
-    """Return the error for a missing key."""
+def no_such_key_error(key: Any) -> EvaluationError:
+    """Return the error for a key that a map or an object lacks."""
     return EvaluationError(f"no such key: {key}")
 
 
@@ -77,7 +78,7 @@ def _reject_null(obj: Any, key: str) -> None:
     In a plain dict, which is JSON, a null counts as absent. In other mappings it is a value.
     """
     if type(obj) is dict or key not in obj:
-        raise missing(key)
+        raise no_such_key_error(key)
 
 
 def field(run: Run, key: str, slot: int | None) -> Run:
@@ -113,11 +114,11 @@ def item(value: Any, key: Any) -> Any:
             try:
                 return value[key]
             except KeyError:
-                raise missing(key) from None
+                raise no_such_key_error(key) from None
         # `has_key` compares as CEL does. Python's `in` would take True for the key 1.
         if has_key(value, key):
             return value[key]
-        raise missing(key)
+        raise no_such_key_error(key)
     if type(value) is list:
         if type(key) is float and key.is_integer():
             key = int(key)
@@ -164,7 +165,59 @@ def has(value: Any, key: str, *, of_object: bool) -> bool:
 
 def variable(slot: int, cel_type: CelType) -> Run:
     """Return a closure that reads a variable."""
-    convert = READ.get(cel_type.kind)
+    convert = CONVERTERS.get(cel_type.kind)
     if convert is None:
         return itemgetter(slot)
     return lambda frame: convert(frame[slot])
+
+
+def with_conversion(run: Run, cel_type: CelType) -> Run:
+    """Wrap a closure to convert its JSON result to the CEL type."""
+    convert = CONVERTERS.get(cel_type.kind)
+    if convert is None:
+        return run
+    return lambda frame: convert(run(frame))
+
+
+def with_optional_conversion(run: Run, cel_type: CelType) -> Run:
+    """Wrap a closure that reads an optional value. If it is absent, the last step is free."""
+    convert = CONVERTERS.get(cel_type.parameters[0].kind) if cel_type.kind == "optional" else None
+
+    def converted(frame: Frame) -> Optional:
+        option: Optional = run(frame)
+        if not option.present:
+            frame[0] += 1  # refund the step, which was charged up front
+        elif convert:
+            return Optional(convert(option.value))
+        return option
+
+    return converted
+
+
+def entry_reader(run: Run, key: str) -> Run:
+    """Return the closure for `a.key`, where `a` is not known to be an object."""
+
+    def read(frame: Frame) -> Any:
+        value = run(frame)
+        if type(value) is dict:
+            try:
+                return value[key]
+            except KeyError:
+                raise no_such_key_error(key) from None
+        return item(value, key)
+
+    return read
+
+
+def optional_field(run: Run, key: str, operand_type: CelType, field_type: CelType) -> Run:
+    """Return the closure for `a.?key`. An object's field that is null counts as absent."""
+    if operand_type.kind != "object":
+        return with_optional_conversion(
+            lambda frame: optional_item(run(frame), key), optional_of(field_type)
+        )
+
+    def read(frame: Frame) -> Optional:
+        option = optional_item(run(frame), key)
+        return NONE if option.value is None else option
+
+    return with_optional_conversion(read, optional_of(field_type))

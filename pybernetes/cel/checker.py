@@ -4,23 +4,12 @@ It works from the leaves up. A type that is not known yet, such as that of the i
 type parameter, which `bindings.fits` binds when it compares types. A node with an error gets the
 type ERROR, which fits everything, so that one mistake is reported once.
 
-`bindings.new()` returns a fresh type parameter. `bindings.resolved` substitutes the bound ones, and
-with `final` it turns the others into dyn. A type's own `parameters` are its component types: the
-item of a list or an optional, or the key and value of a map.
+A type's own `parameters` are its component types: the item of a list or an optional, or the key and
+value of a map.
 
 `node.at` is a position in the source. A `member` call is written `a.f()`, and has `a` as its first
 argument. A field's `key` is its name in the JSON data. A leading dot, as in `.a`, makes a name
 global.
-
-The nodes with less obvious names (see tree.py) are:
-
-    Select   a.b; with `test`, has(a.b); with `optional`, a.?b
-    Logic    a && b, a || b
-    Choice   a ? b : c
-    Make     Type{field: value}
-    Loop     a macro such as list.map(x, test, step)
-    Bind     cel.bind(x, value, body); with `optional`, value.optMap(x, body); with `flat` too,
-             optFlatMap
 
 cel-go expands macros before it checks them, so some messages name functions of those expansions.
 
@@ -38,15 +27,15 @@ from .scope import Scope
 from .tree import (
     Bind,
     Call,
-    Choice,
+    Conditional,
     Entry,
     List,
     Literal,
     Logic,
     Loop,
-    Make,
     Map,
     Name,
+    NewObject,
     Node,
     Select,
 )
@@ -54,7 +43,7 @@ from .types import BOOL, DYN, ERROR, INT, CelType
 from .unify import Bindings, more_general
 
 _UNKNOWN_KINDS: Final = ("dyn", "error", "parameter")
-_SIMPLE: Final = frozenset(("bool", "int", "uint", "double", "string", "bytes"))
+_SIMPLE_KINDS: Final = frozenset(("bool", "int", "uint", "double", "string", "bytes"))
 _MIXED_LIST_FUNCTIONS: Final = ("format",)
 """Functions that accept heterogeneous lists: `"%d %s".format([1, "a"])`."""
 
@@ -65,18 +54,22 @@ def check(tree: Node, scope: Scope, issues: Issues) -> frozenset[str]:
     Returns the variables and constants that the expression references.
     """
     checker = _Checker(scope, issues)
-    checker.type_of(tree)
+    checker.check(tree)
     for node in checker.nodes:
-        node.type = checker.bindings.resolved(node.type, final=True)
+        node.type = checker.bindings.resolved(node.type, unbound_as_dyn=True)
     if not issues.found:
         check_literals(checker.nodes, issues)
-        check_uniform(checker.uniform, issues)
-    return frozenset(checker.used)
+        check_uniform(checker.uniform_literals, issues)
+    return frozenset(checker.referenced_names)
 
 
 def _surely_differ(actual: CelType, expected: CelType) -> bool:
     """Fast check for a definite type mismatch; most functions take simple types."""
-    return actual.kind != expected.kind and actual.kind in _SIMPLE and expected.kind in _SIMPLE
+    return (
+        actual.kind != expected.kind
+        and actual.kind in _SIMPLE_KINDS
+        and expected.kind in _SIMPLE_KINDS
+    )
 
 
 class _Checker:
@@ -87,13 +80,13 @@ class _Checker:
         self.locals: dict[str, CelType] = {}
         self.nodes: list[Node] = []
         """All nodes checked so far, whose type parameters are resolved at the end."""
-        self.used: set[str] = set()
-        self.uniform: list[List | Map] = []
+        self.referenced_names: set[str] = set()
+        self.uniform_literals: list[List | Map] = []
         """Lists and maps whose items must be of one type."""
         self.allows_mixed_types = False
         """Whether the current node is inside a call whose arguments may be heterogeneous."""
 
-    def type_of(self, node: Node) -> CelType:
+    def check(self, node: Node) -> CelType:
         """Check a node and return its type, which may contain unresolved type parameters."""
         match node:
             case Literal():
@@ -106,29 +99,31 @@ class _Checker:
                 node.type = self.check_name(node)
             case Logic():
                 node.type = self.check_logic(node)
-            case Choice():
-                node.type = self.check_choice(node)
+            case Conditional():
+                node.type = self.check_conditional(node)
             case List():
-                node.type = types.list_of(self.common_item_type(node.items) or self.bindings.new())
+                node.type = types.list_of(
+                    self.common_item_type(node.items) or self.bindings.new_variable()
+                )
                 if not self.allows_mixed_types:
-                    self.uniform.append(node)
+                    self.uniform_literals.append(node)
             case Map():
                 key, value = self.common_entry_types(node.entries)
                 node.type = types.map_of(key, value)
                 if not self.allows_mixed_types:
-                    self.uniform.append(node)
+                    self.uniform_literals.append(node)
             case Loop():
                 node.type = self.check_loop(node)
             case Bind():
                 node.type = self.check_bind(node)
-            case Make():
-                node.type = self.check_make(node)
+            case NewObject():
+                node.type = self.check_new_object(node)
         self.nodes.append(node)
         return node.type
 
-    def resolved_type_of(self, node: Node) -> CelType:
+    def check_and_resolve(self, node: Node) -> CelType:
         """Check a node and return its type with the bound type parameters substituted."""
-        return self.bindings.resolved(self.type_of(node))
+        return self.bindings.resolved(self.check(node))
 
     def check_name(self, node: Name) -> CelType:
         name = node.name
@@ -139,26 +134,26 @@ class _Checker:
             self.issues.report(node.at, f"undeclared reference to '{name}' (in container '')")
             return ERROR
         node.name = name.removeprefix(".")
-        self.used.add(node.name)
+        self.referenced_names.add(node.name)
         return declared
 
     def check_select(self, node: Select) -> CelType:
-        if not node.test and not node.optional and (dotted := self.qualified_name(node)):
+        if not node.is_has and not node.optional and (dotted := self.qualified_name(node)):
             declared = self.scope.named(dotted)
             if declared is not None:
                 # `a.b.c` is one qualified name. An empty `field` tells the compiler to read only
                 # the operand.
-                self.used.add(dotted)
+                self.referenced_names.add(dotted)
                 node.key = dotted
                 node.operand = Name(at=node.at, name=dotted, type=declared)
                 node.field = ""
                 return declared
-        operand = self.resolved_type_of(node.operand)
-        is_operand_optional = operand.kind == "optional"
+        operand_type = self.check_and_resolve(node.operand)
+        is_operand_optional = operand_type.kind == "optional"
         field_type = self.check_field(
-            node, operand.parameters[0] if is_operand_optional else operand
+            node, operand_type.parameters[0] if is_operand_optional else operand_type
         )
-        if node.test:
+        if node.is_has:
             return BOOL
         return types.optional_of(field_type) if is_operand_optional or node.optional else field_type
 
@@ -182,7 +177,7 @@ class _Checker:
     def qualified_name(self, node: Node) -> str:
         """Return the qualified name `a.b.c` of a select chain, unless `a` is a macro variable."""
         names: list[str] = []
-        while isinstance(node, Select) and not node.optional and not node.test:
+        while isinstance(node, Select) and not node.optional and not node.is_has:
             names.append(node.field)
             node = node.operand
         if not isinstance(node, Name) or node.name in self.locals:
@@ -202,7 +197,7 @@ class _Checker:
         if node.function in _MIXED_LIST_FUNCTIONS:
             self.allows_mixed_types = True
         for argument in self.check_left_chain(node):
-            self.type_of(argument)
+            self.check(argument)
         self.allows_mixed_types = outer_allows_mixed_types
         node.function = node.function.removeprefix(".")
         overloads = self.scope.overloads.get(node.function)
@@ -225,9 +220,9 @@ class _Checker:
             first = first.arguments[0]
         if not calls or first is None:
             return node.arguments
-        self.type_of(first)
+        self.check(first)
         for call in reversed(calls):
-            self.type_of(call.arguments[1])
+            self.check(call.arguments[1])
             call.type = self.select_overloads(call, self.scope.overloads[call.function])
             self.nodes.append(call)
         return node.arguments[1:]
@@ -242,8 +237,9 @@ class _Checker:
                 continue
             if any(map(_surely_differ, actual, overload.parameters)):
                 continue
-            # `instance` gives this call its own copies of the signature's type parameters.
-            *expected, returned = self.bindings.instance([*overload.parameters, overload.result])
+            *expected, returned = self.bindings.with_new_variables(
+                [*overload.parameters, overload.result]
+            )
             if self.bindings.fits(actual, expected):
                 matches.append(overload)
                 returned = self.bindings.resolved(returned)
@@ -252,7 +248,9 @@ class _Checker:
                 elif result.kind != "dyn" and returned != result:
                     result = DYN
         if result is None:
-            type_names = [str(self.bindings.resolved(kind, final=True)) for kind in actual]
+            type_names = [
+                str(self.bindings.resolved(type_, unbound_as_dyn=True)) for type_ in actual
+            ]
             receiver = f"{type_names.pop(0)}." if node.member else ""
             self.issues.report(
                 node.at,
@@ -274,15 +272,17 @@ class _Checker:
 
     def expect(self, node: Node, expected: CelType) -> None:
         """Check a node that must have a given type."""
-        if not self.bindings.fits([self.type_of(node)], [expected]):
+        if not self.bindings.fits([self.check(node)], [expected]):
             actual_type = self.bindings.resolved(node.type)
             self.issues.report(node.at, f"expected type '{expected}' but found '{actual_type}'")
 
-    def check_choice(self, node: Choice) -> CelType:
-        actual = [self.type_of(part) for part in (node.test, node.yes, node.no)]
-        branch_type = self.bindings.new()
+    def check_conditional(self, node: Conditional) -> CelType:
+        actual = [self.check(part) for part in (node.condition, node.if_true, node.if_false)]
+        branch_type = self.bindings.new_variable()
         if not self.bindings.fits(actual, [BOOL, branch_type, branch_type]):
-            type_names = ", ".join(str(self.bindings.resolved(kind, final=True)) for kind in actual)
+            type_names = ", ".join(
+                str(self.bindings.resolved(type_, unbound_as_dyn=True)) for type_ in actual
+            )
             self.issues.report(
                 node.at, f"found no matching overload for '_?_:_' applied to '({type_names})'"
             )
@@ -293,20 +293,22 @@ class _Checker:
         """Return the common type of a list's values."""
         common: CelType | None = None
         for entry in entries:
-            common = self.join(common, entry)
+            common = self.check_entry(common, entry)
         return common
 
     def common_entry_types(self, entries: list[Entry]) -> tuple[CelType, CelType]:
         """Return the common type of a map's keys, and that of its values."""
         key = value = None
         for entry in entries:
-            key = self.join(key, Entry(entry.key.at, key=None, value=entry.key, optional=False))
-            value = self.join(value, entry)
-        return key or self.bindings.new(), value or self.bindings.new()
+            key = self.check_entry(
+                key, Entry(entry.key.at, key=None, value=entry.key, optional=False)
+            )
+            value = self.check_entry(value, entry)
+        return key or self.bindings.new_variable(), value or self.bindings.new_variable()
 
-    def join(self, common: CelType | None, entry: Entry) -> CelType:
+    def check_entry(self, common: CelType | None, entry: Entry) -> CelType:
         """Check an entry's value; return its common type with the earlier entries, if any."""
-        value_type = self.type_of(entry.value)
+        value_type = self.check(entry.value)
         if entry.optional:
             value_type = self.bindings.resolved(value_type)
             if value_type.kind == "optional":
@@ -322,110 +324,111 @@ class _Checker:
             return more_general(common, value_type)
         return DYN  # rejected later, except as an argument of `format`
 
-    def check_make(self, node: Make) -> CelType:
+    def check_new_object(self, node: NewObject) -> CelType:
         object_type = self.scope.object_type(node.name.removeprefix("."))
         if object_type is None or object_type.fields is None:
             self.issues.report(node.at, f"undeclared reference to '{node.name}' (in container '')")
             return ERROR
         for entry in node.fields:
-            value = self.join(None, entry)
+            value_type = self.check_entry(None, entry)
             field = object_type.fields(entry.key)
             if field is None:
                 self.issues.report(entry.at, f"undefined field '{entry.key}'")
-            elif not self.bindings.fits([field.type], [value]):
+            elif not self.bindings.fits([field.type], [value_type]):
                 self.issues.report(
                     entry.at,
                     f"expected type of field '{entry.key}' is '{field.type}' but provided type is "
-                    f"'{self.bindings.resolved(value)}'",
+                    f"'{self.bindings.resolved(value_type)}'",
                 )
             else:
                 entry.key = field.key
         return object_type
 
     def check_within(
-        self, names: Mapping[str, CelType], node: Node, expected: CelType | None
+        self, variables: Mapping[str, CelType], node: Node, expected: CelType | None
     ) -> CelType:
         """Check a node with additional local variables in scope."""
         outer = self.locals
-        self.locals = {**self.locals, **names}
+        self.locals = {**self.locals, **variables}
         try:
             if expected is not None:
                 self.expect(node, expected)
                 return expected
-            return self.type_of(node)
+            return self.check(node)
         finally:
             self.locals = outer
 
     def check_bind(self, node: Bind) -> CelType:
-        value = self.resolved_type_of(node.value)
+        value_type = self.check_and_resolve(node.value)
         if node.optional:
-            if value.kind == "optional":
-                value = value.parameters[0]
-            elif value.kind in _UNKNOWN_KINDS:
-                value = DYN
+            if value_type.kind == "optional":
+                value_type = value_type.parameters[0]
+            elif value_type.kind in _UNKNOWN_KINDS:
+                value_type = DYN
             else:
                 self.issues.report(
                     node.at,
-                    f"found no matching overload for 'hasValue' applied to '{value}.()'",
+                    f"found no matching overload for 'hasValue' applied to '{value_type}.()'",
                 )
                 return ERROR
-        body = self.check_within({node.name: value}, node.body, expected=None)
+        body_type = self.check_within({node.name: value_type}, node.body, expected=None)
         if not node.optional:
-            return body
-        if not node.flat:
-            return types.optional_of(body)
-        result = types.optional_of(self.bindings.new())
-        if not self.bindings.fits([body], [result]):
-            body_type = self.bindings.resolved(body)
+            return body_type
+        if not node.is_flat:
+            return types.optional_of(body_type)
+        result = types.optional_of(self.bindings.new_variable())
+        if not self.bindings.fits([body_type], [result]):
+            resolved_body_type = self.bindings.resolved(body_type)
             self.issues.report(
                 node.at,
                 "found no matching overload for '_?_:_' applied to "
-                f"'(bool, {body_type}, optional_type(dyn))'",
+                f"'(bool, {resolved_body_type}, optional_type(dyn))'",
             )
         return self.bindings.resolved(result)
 
     def check_loop(self, node: Loop) -> CelType:
-        names = self.variable_types(node)
-        if node.test:
-            self.check_within(names, node.test, BOOL)
-        item = self.check_within(names, node.step, expected=None) if node.step else None
+        variables = self.variable_types(node)
+        if node.condition:
+            self.check_within(variables, node.condition, BOOL)
+        transform_type = (
+            self.check_within(variables, node.transform, expected=None) if node.transform else None
+        )
         match node.macro:
             case "filter":
-                return types.list_of(names[node.names[0]])
+                return types.list_of(variables[node.names[0]])
             case "map" | "transformList":
-                return types.list_of(item or DYN)
+                return types.list_of(transform_type or DYN)
             case "transformMap":
-                return types.map_of(names[node.names[0]], item or DYN)
+                return types.map_of(variables[node.names[0]], transform_type or DYN)
             case "transformMapEntry":
-                result = types.map_of(self.bindings.new(), self.bindings.new())
-                if item and not self.bindings.fits([item], [result]):
+                result = types.map_of(self.bindings.new_variable(), self.bindings.new_variable())
+                if transform_type and not self.bindings.fits([transform_type], [result]):
+                    actual_type = self.bindings.resolved(transform_type, unbound_as_dyn=True)
                     self.issues.report(
                         node.at,
                         "found no matching overload for 'cel.@mapInsert' applied to "
-                        f"'(map(dyn, dyn), {self.bindings.resolved(item, final=True)})'",
+                        f"'(map(dyn, dyn), {actual_type})'",
                     )
                 return self.bindings.resolved(result)
         return BOOL  # the other macros are tests, such as `all` and `exists`
 
     def variable_types(self, node: Loop) -> dict[str, CelType]:
         """Return the types of the variables of a macro."""
-        range_type = self.resolved_type_of(node.range)
-        variable_types: tuple[CelType, CelType]
+        range_type = self.check_and_resolve(node.collection)
         if range_type.kind == "list":
-            variable_types = INT, range_type.parameters[0]
+            key_type, value_type = INT, range_type.parameters[0]
         elif range_type.kind == "map":
-            variable_types = range_type.parameters[0], range_type.parameters[1]
+            key_type, value_type = range_type.parameters[0], range_type.parameters[1]
         elif range_type.kind in _UNKNOWN_KINDS:
             self.bindings.fits([DYN], [range_type])  # binds a type parameter to dyn
-            variable_types = DYN, DYN
+            key_type, value_type = DYN, DYN
         else:
             self.issues.report(
-                node.range.at,
+                node.collection.at,
                 f"expression of type '{range_type}' cannot be range of a comprehension "
                 "(must be list, map, or dynamic)",
             )
-            variable_types = ERROR, ERROR
+            key_type, value_type = ERROR, ERROR
         if len(node.names) == 1:
-            key_type, value_type = variable_types
             return {node.names[0]: value_type if range_type.kind == "list" else key_type}
-        return dict(zip(node.names, variable_types, strict=True))
+        return dict(zip(node.names, (key_type, value_type), strict=True))

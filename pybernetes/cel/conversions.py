@@ -1,8 +1,7 @@
 """The type conversions of CEL (Common Expression Language), such as `int()` and `string()`.
 
 An overload's `cost` is charged for each call. Its `estimate` has the worst-case cost and the range
-of the result's size at compile time. TRAVERSAL is the cost of reading one character, `size.times`
-multiplies the largest possible size, and `bounded` caps a number.
+of the result's size at compile time.
 
 Source: the ConvertToType of each type in cel-go.
 """
@@ -13,7 +12,15 @@ from math import isfinite, isnan
 from typing import Any, Final
 
 from .errors import EvaluationError
-from .overloads import TRAVERSAL, Argument, Estimate, Overload, Size, bounded, traversal
+from .overloads import (
+    COST_PER_CHARACTER,
+    Argument,
+    Estimate,
+    Overload,
+    Size,
+    bounded,
+    traversal_cost,
+)
 from .times import SECOND, format_duration, format_timestamp, parse_duration, parse_timestamp
 from .times import duration as duration_of
 from .times import timestamp as timestamp_of
@@ -23,8 +30,8 @@ from .values import Uint, type_of
 
 _TRUE: Final = frozenset(("1", "t", "T", "true", "TRUE", "True"))
 _FALSE: Final = frozenset(("0", "f", "F", "false", "FALSE", "False"))
-_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,30}")
-_REAL: Final = re.compile(
+_INT_TEXT: Final = re.compile(r"[+-]?[0-9]{1,30}")
+_DOUBLE_TEXT: Final = re.compile(
     r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|inf|infinity|nan)", re.IGNORECASE
 )
 _PLAIN_DIGITS_MAX: Final = 6
@@ -49,20 +56,20 @@ def uint64(number: int) -> Uint:
     raise EvaluationError("unsigned integer overflow")
 
 
-def _int_of_real(number: float) -> int:
+def _int_of_double(number: float) -> int:
     if not isfinite(number) or not -(2.0**63) < number < 2.0**63:
         raise EvaluationError("integer overflow")
     return int(number)
 
 
-def _uint_of_real(number: float) -> Uint:
+def _uint_of_double(number: float) -> Uint:
     if not 0 <= number < 2.0**64:
         raise EvaluationError("unsigned integer overflow")
     return Uint(number)
 
 
 def _int_of_text(text: str) -> int:
-    if _INTEGER.fullmatch(text) and -(1 << 63) <= (number := int(text)) < 1 << 63:
+    if _INT_TEXT.fullmatch(text) and -(1 << 63) <= (number := int(text)) < 1 << 63:
         return number
     raise _conversion_error("int")
 
@@ -73,8 +80,8 @@ def _uint_of_text(text: str) -> Uint:
     raise _conversion_error("uint")
 
 
-def _real_of_text(text: str) -> float:
-    if not _REAL.fullmatch(text):
+def _double_of_text(text: str) -> float:
+    if not _DOUBLE_TEXT.fullmatch(text):
         raise _conversion_error("double")
     return float(text)
 
@@ -111,20 +118,20 @@ def _identity(value: Any) -> Any:
     return value
 
 
-def _traversal_cost(result: Any, value: Any) -> int:
-    return traversal(value)
+def _argument_cost(result: Any, value: Any) -> int:
+    return traversal_cost(value)
 
 
 def _estimate_decoding(value: Argument) -> Estimate:
     """Estimate the cost and length of `string(bytes)`. A character takes one to four bytes."""
     result_size = Size(value.size.least // 4, value.size.most)
-    return Estimate(value.size.times(TRAVERSAL), result_size)
+    return Estimate(value.size.worst_cost(COST_PER_CHARACTER), result_size)
 
 
 def _estimate_encoding(value: Argument) -> Estimate:
     """Estimate the cost and length of `bytes(string)`. A character takes one to four bytes."""
     result_size = Size(value.size.least, bounded(value.size.most * 4))
-    return Estimate(value.size.times(TRAVERSAL), result_size)
+    return Estimate(value.size.worst_cost(COST_PER_CHARACTER), result_size)
 
 
 CONVERSIONS: Final = (
@@ -133,13 +140,13 @@ CONVERSIONS: Final = (
     Overload("bool", (STRING,), BOOL, _bool_of_text),
     Overload("double", (DOUBLE,), DOUBLE, _identity),
     Overload("double", (INT,), DOUBLE, float),
-    Overload("double", (STRING,), DOUBLE, _real_of_text),
+    Overload("double", (STRING,), DOUBLE, _double_of_text),
     Overload("double", (UINT,), DOUBLE, float),
     Overload("duration", (DURATION,), DURATION, _identity),
     Overload("duration", (INT,), DURATION, duration_of),
     Overload("duration", (STRING,), DURATION, parse_duration),
     Overload("int", (INT,), INT, _identity),
-    Overload("int", (DOUBLE,), INT, _int_of_real),
+    Overload("int", (DOUBLE,), INT, _int_of_double),
     Overload("int", (DURATION,), INT, lambda span: span.nanoseconds),
     Overload("int", (STRING,), INT, _int_of_text),
     Overload("int", (TIMESTAMP,), INT, lambda moment: moment.nanoseconds // SECOND),
@@ -155,7 +162,7 @@ CONVERSIONS: Final = (
     Overload("timestamp", (INT,), TIMESTAMP, lambda seconds: timestamp_of(seconds * SECOND)),
     Overload("timestamp", (STRING,), TIMESTAMP, parse_timestamp),
     Overload("uint", (UINT,), UINT, _identity),
-    Overload("uint", (DOUBLE,), UINT, _uint_of_real),
+    Overload("uint", (DOUBLE,), UINT, _uint_of_double),
     Overload("uint", (INT,), UINT, uint64),
     Overload("uint", (STRING,), UINT, _uint_of_text),
     Overload(
@@ -163,17 +170,17 @@ CONVERSIONS: Final = (
         (BYTES,),
         STRING,
         _text_of_bytes,
-        cost=_traversal_cost,
+        cost=_argument_cost,
         estimate=_estimate_decoding,
     ),
     Overload("bytes", (BYTES,), BYTES, _identity),
     Overload(
-        "bytes", (STRING,), BYTES, str.encode, cost=_traversal_cost, estimate=_estimate_encoding
+        "bytes", (STRING,), BYTES, str.encode, cost=_argument_cost, estimate=_estimate_encoding
     ),
     # `parameter("A")` is a type variable, so these two accept any type.
     Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )
 
-NAMES: Final = frozenset(overload.name for overload in CONVERSIONS)
+CONVERSION_NAMES: Final = frozenset(overload.name for overload in CONVERSIONS)
 """Conversions that are constant-folded when their argument is a constant."""

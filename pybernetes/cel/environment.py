@@ -15,7 +15,7 @@ from .compiler import compile_tree
 from .errors import CompileError, CostExceeded, EvaluationError
 from .estimate import estimate
 from .issues import Issues
-from .loops import FAULTS
+from .loops import EXPRESSION_ERRORS
 from .overloads import Library
 from .parser import parse
 from .scope import Functions, Scope
@@ -77,8 +77,8 @@ class Program:
         """The part of the cost that every evaluation has, which is charged in advance."""
         self._variables = compiled.variables
         """The name of each variable, with its index in the frame (see `evaluate`)."""
-        self._may_return_constants = compiled.shares
-        self._empty_frame = [None] * compiled.size
+        self._may_return_constants = compiled.shares_constants
+        self._empty_frame = [None] * compiled.slot_count
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
         """Return the value and its cost. Raises EvaluationError and CostExceeded."""
@@ -96,10 +96,10 @@ class Program:
             raise self._exceeded(error, budget) from None
         except RecursionError:
             raise EvaluationError(_TOO_DEEP) from None
-        except FAULTS as error:  # the exceptions that a failing expression can raise
-            fault = _evaluation_error(error)
-            fault.cost = min(budget, budget - frame[0])
-            raise fault from None
+        except EXPRESSION_ERRORS as error:
+            evaluation_error = _evaluation_error(error)
+            evaluation_error.cost = min(budget, budget - frame[0])
+            raise evaluation_error from None
         remaining = frame[0]
         if remaining < 0:
             raise self._exceeded(CostExceeded(), budget)

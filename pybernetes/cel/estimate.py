@@ -19,13 +19,13 @@ from typing import Any, Final, NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 
-from .loops import ALL_STEP, APPEND_COST, EXISTS_STEP
+from .loops import ALL_ITERATION_COST, APPEND_COST, EXISTS_ITERATION_COST
 from .overloads import (
+    COST_PER_CHARACTER,
     LIST_CREATE_COST,
     MAP_CREATE_COST,
     OBJECT_CREATE_COST,
-    TRAVERSAL,
-    UNKNOWN,
+    UNKNOWN_SIZE,
     Estimate,
     Overload,
     Size,
@@ -34,32 +34,32 @@ from .overloads import (
 from .tree import (
     Bind,
     Call,
-    Choice,
+    Conditional,
     Entry,
     List,
     Literal,
     Logic,
     Loop,
-    Make,
     Map,
     Name,
+    NewObject,
     Node,
     Select,
 )
 from .types import DYN, CelType
 
-_SCALARS: Final = frozenset(("bool", "double", "duration", "int", "timestamp", "uint"))
-_SIZED: Final = frozenset(("string", "bytes", "list", "map"))
-_ONE: Final = Size(1, 1)
-_ZERO: Final = Size(0, 0)
-_KEYS: Final = 0
-_VALUES: Final = -1
+_SCALAR_KINDS: Final = frozenset(("bool", "double", "duration", "int", "timestamp", "uint"))
+_SIZED_KINDS: Final = frozenset(("string", "bytes", "list", "map"))
+_SIZE_ONE: Final = Size(1, 1)
+_SIZE_ZERO: Final = Size(0, 0)
+_KEY_PARAMETER: Final = 0
+_VALUE_PARAMETER: Final = -1
 """The indexes, in a list's or map's type parameters, of the key type and the value type."""
 
 _LIST_MACRO_COSTS: Final = (LIST_CREATE_COST + 1, LIST_CREATE_COST + APPEND_COST)
 _MACRO_COSTS: Final = {
-    "all": (1, ALL_STEP),
-    "exists": (1, EXISTS_STEP),
+    "all": (1, ALL_ITERATION_COST),
+    "exists": (1, EXISTS_ITERATION_COST),
     "exists_one": (2, 2),
     "filter": _LIST_MACRO_COSTS,
     "map": _LIST_MACRO_COSTS,
@@ -96,7 +96,7 @@ class NodeEstimate:
     @property
     def size(self) -> Size:
         """Return the size, or the unbounded range if it is unknown."""
-        return self.size_if_known or UNKNOWN
+        return self.size_if_known or UNKNOWN_SIZE
 
     @property
     def size_if_known(self) -> Size | None:
@@ -105,7 +105,7 @@ class NodeEstimate:
             return self.known_size
         if self.schema_type is not None and (most := _max_size(self.schema_type)) is not None:
             return Size(0, most)
-        return _ONE if _is_scalar(self.type) else None
+        return _SIZE_ONE if _is_scalar(self.type) else None
 
     @property
     def item(self) -> "NodeEstimate | None":
@@ -119,7 +119,7 @@ def _is_scalar(cel_type: CelType) -> bool:
     return (
         _is_scalar(cel_type.parameters[0])
         if cel_type.kind == "optional"
-        else cel_type.kind in _SCALARS
+        else cel_type.kind in _SCALAR_KINDS
     )
 
 
@@ -127,7 +127,7 @@ def _max_size(declared: CelType) -> int | None:
     """Return the schema's size limit: None if unlimited, 0 for a type without a length."""
     if declared.size_max is not None:
         return declared.size_max
-    return None if declared.kind in _SIZED else 0
+    return None if declared.kind in _SIZED_KINDS else 0
 
 
 def _element_type(schema_type: CelType | None, index: int) -> CelType | None:
@@ -135,7 +135,7 @@ def _element_type(schema_type: CelType | None, index: int) -> CelType | None:
     if schema_type is None or len(schema_type.parameters) <= index:
         return None
     element = schema_type.parameters[index]
-    return element.sized(0) if schema_type.kind == "map" and index == _KEYS else element
+    return element.sized(0) if schema_type.kind == "map" and index == _KEY_PARAMETER else element
 
 
 def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None) -> int:
@@ -159,7 +159,7 @@ class _Estimator:
         """Return the estimate for a node."""
         match node:
             case Literal(value=value):
-                size = Size(len(value), len(value)) if isinstance(value, str | bytes) else _ONE
+                size = Size(len(value), len(value)) if isinstance(value, str | bytes) else _SIZE_ONE
                 return NodeEstimate(node.type, known_size=size, literal=value)
             case Name():
                 return self.estimate_name(node)
@@ -170,8 +170,8 @@ class _Estimator:
             case Logic():  # a && b, or a || b
                 cost = sum(self.estimate(term).cost for term in node.terms)
                 return NodeEstimate(node.type, bounded(cost))
-            case Choice():  # test ? yes : no
-                return self.estimate_choice(node)
+            case Conditional():
+                return self.estimate_conditional(node)
             case List():
                 return self.estimate_list(node)
             case Map():
@@ -180,7 +180,7 @@ class _Estimator:
                 return self.estimate_loop(node)
             case Bind():
                 return self.estimate_bind(node)
-            case Make():  # Object{field: value}
+            case NewObject():
                 cost = OBJECT_CREATE_COST + sum(
                     self.estimate(entry.value).cost for entry in node.fields
                 )
@@ -205,7 +205,7 @@ class _Estimator:
         if not node.field:  # a qualified name
             return self.estimate(node.operand)
         operand = self.estimate(node.operand)
-        if node.test:  # has(operand.field)
+        if node.is_has:
             return NodeEstimate(node.type, operand.cost)
         if node.optional:  # operand.?field
             return NodeEstimate(node.type, bounded(operand.cost + 1))
@@ -213,8 +213,8 @@ class _Estimator:
         schema_type = operand.schema_type
         if schema_type is not None:
             if schema_type.kind == "object" and schema_type.fields:
-                field_type = schema_type.fields(node.field)
-                schema_type = field_type.type if field_type else None
+                field = schema_type.fields(node.field)
+                schema_type = field.type if field else None
             else:
                 schema_type = None
         return NodeEstimate(node.type, bounded(operand.cost + select_cost), schema_type=schema_type)
@@ -250,7 +250,9 @@ class _Estimator:
     ) -> NodeEstimate:
         container = arguments[0]
         schema_type = (
-            _element_type(container.schema_type, _VALUES) if node.function == "_[_]" else None
+            _element_type(container.schema_type, _VALUE_PARAMETER)
+            if node.function == "_[_]"
+            else None
         )
         size = container.element_sizes.values if container.element_sizes else None
         return NodeEstimate(
@@ -263,62 +265,67 @@ class _Estimator:
             left, right = arguments
             if left.type.kind == "opaque" and left.type == right.type:
                 return Estimate(1)
-            # At worst, all of the shorter operand is read, at a cost of TRAVERSAL per element.
+            # At worst, all of the shorter operand is read.
             compared_size = Size(0, min(left.size.most, right.size.most))
-            return Estimate(compared_size.times(TRAVERSAL))
+            return Estimate(compared_size.worst_cost(COST_PER_CHARACTER))
         if overload.name == "@in":
             return Estimate(arguments[1].size.most if overload.parameters[1].kind == "list" else 1)
         if overload.estimate is not None:
             return overload.estimate(*arguments)
         return Estimate(overload.cost if isinstance(overload.cost, int) else 1)
 
-    def estimate_choice(self, node: Choice) -> NodeEstimate:
-        test = self.estimate(node.test)
-        yes = self.estimate(node.yes)
-        no = self.estimate(node.no)
+    def estimate_conditional(self, node: Conditional) -> NodeEstimate:
+        condition = self.estimate(node.condition)
+        if_true = self.estimate(node.if_true)
+        if_false = self.estimate(node.if_false)
         element_sizes = (
-            _union(yes.element_sizes, no.element_sizes)
-            if yes.element_sizes and no.element_sizes
+            _union(if_true.element_sizes, if_false.element_sizes)
+            if if_true.element_sizes and if_false.element_sizes
             else None
         )
-        cost = bounded(test.cost + max(yes.cost, no.cost))
+        cost = bounded(condition.cost + max(if_true.cost, if_false.cost))
         return NodeEstimate(
-            node.type, cost, known_size=yes.size.union(no.size), element_sizes=element_sizes
+            node.type,
+            cost,
+            known_size=if_true.size.union(if_false.size),
+            element_sizes=element_sizes,
         )
 
     def estimate_entries(self, entries: list[Entry]) -> tuple[int, Size]:
         """Return the total cost of the entries' values, and the range of their sizes."""
         values = [self.estimate(entry.value) for entry in entries]
         cost = sum(value.cost for value in values)
-        return cost, _range([value.size for value in values])
+        return cost, _covering_size([value.size for value in values])
 
     def estimate_list(self, node: List) -> NodeEstimate:
-        cost, values = self.estimate_entries(node.items)
+        cost, value_sizes = self.estimate_entries(node.items)
         size = Size(len(node.items), len(node.items))
         cost = bounded(cost + LIST_CREATE_COST)
         return NodeEstimate(
-            node.type, cost, known_size=size, element_sizes=ElementSizes(_ONE, values)
+            node.type, cost, known_size=size, element_sizes=ElementSizes(_SIZE_ONE, value_sizes)
         )
 
     def estimate_map(self, node: Map) -> NodeEstimate:
-        cost, values = self.estimate_entries(node.entries)
+        cost, value_sizes = self.estimate_entries(node.entries)
         keys = [self.estimate(entry.key) for entry in node.entries]
         size = Size(len(keys), len(keys))
-        element_sizes = ElementSizes(_range([key.size for key in keys]), values)
+        element_sizes = ElementSizes(_covering_size([key.size for key in keys]), value_sizes)
         cost = bounded(cost + sum(key.cost for key in keys) + MAP_CREATE_COST)
         return NodeEstimate(node.type, cost, known_size=size, element_sizes=element_sizes)
 
-    def estimate_variable(self, collection: NodeEstimate, part: int) -> NodeEstimate:
-        """Return the estimate for a macro variable that ranges over _KEYS or _VALUES."""
+    def estimate_variable(self, collection: NodeEstimate, parameter_index: int) -> NodeEstimate:
+        """Return the estimate for a macro variable that ranges over keys or values."""
         schema_type = (
             self.root
             if collection.schema_type is None
-            else _element_type(collection.schema_type, part)
+            else _element_type(collection.schema_type, parameter_index)
         )
         size = None
         if schema_type is None and collection.element_sizes:
             size = (
-                collection.element_sizes.keys if part == _KEYS else collection.element_sizes.values
+                collection.element_sizes.keys
+                if parameter_index == _KEY_PARAMETER
+                else collection.element_sizes.values
             )
         return NodeEstimate(DYN, cost=1, known_size=size, schema_type=schema_type)
 
@@ -327,36 +334,35 @@ class _Estimator:
     ) -> dict[str, NodeEstimate]:
         """Return the estimates for a macro's one or two variables, by name."""
         if len(node.names) == 1:
-            part = _KEYS if node.range.type.kind == "map" else _VALUES
-            return {node.names[0]: self.estimate_variable(collection, part)}
+            parameter_index = (
+                _KEY_PARAMETER if node.collection.type.kind == "map" else _VALUE_PARAMETER
+            )
+            return {node.names[0]: self.estimate_variable(collection, parameter_index)}
         key_name, value_name = node.names
-        if node.range.type.kind == "list":
-            key = NodeEstimate(DYN, cost=1, known_size=_ONE)  # an index
+        if node.collection.type.kind == "list":
+            key = NodeEstimate(DYN, cost=1, known_size=_SIZE_ONE)  # an index
         else:
-            key = self.estimate_variable(collection, _KEYS)
-        return {key_name: key, value_name: self.estimate_variable(collection, _VALUES)}
+            key = self.estimate_variable(collection, _KEY_PARAMETER)
+        return {key_name: key, value_name: self.estimate_variable(collection, _VALUE_PARAMETER)}
 
     def estimate_loop(self, node: Loop) -> NodeEstimate:
-        """Estimate a macro such as `all` or `map`, as if it visited the most items possible.
-
-        `node.test` is the macro's predicate, and `node.step` computes an item of its result.
-        """
-        collection = self.estimate(node.range)
+        """Estimate a macro such as `all` or `map`, as if it visited the most items possible."""
+        collection = self.estimate(node.collection)
         outer = self.locals
         self.locals = outer | self.estimate_loop_variables(node, collection)
-        test_cost = self.estimate(node.test).cost if node.test else 0
-        step = self.estimate(node.step) if node.step else None
-        if step is None and node.macro == "filter":
-            step = self.locals[node.names[0]]  # `filter` puts the item itself in its result
+        condition_cost = self.estimate(node.condition).cost if node.condition else 0
+        transform = self.estimate(node.transform) if node.transform else None
+        if transform is None and node.macro == "filter":
+            transform = self.locals[node.names[0]]  # `filter` puts the item itself in its result
         self.locals = outer
         fixed_cost, item_cost = _MACRO_COSTS[node.macro]
-        item_cost += test_cost + (step.cost if step else 0)
+        item_cost += condition_cost + (transform.cost if transform else 0)
         cost = bounded(collection.cost + fixed_cost + collection.size.most * item_cost)
-        if step is None:  # the result is a bool
-            return NodeEstimate(node.type, cost, known_size=_ONE)
+        if transform is None:  # the result is a bool
+            return NodeEstimate(node.type, cost, known_size=_SIZE_ONE)
         element_sizes = None
         if node.macro not in ("transformMap", "transformMapEntry"):
-            element_sizes = ElementSizes(keys=_ONE, values=_ZERO.union(step.size))
+            element_sizes = ElementSizes(keys=_SIZE_ONE, values=_SIZE_ZERO.union(transform.size))
         return NodeEstimate(
             node.type, cost, known_size=collection.size, element_sizes=element_sizes
         )
@@ -365,13 +371,13 @@ class _Estimator:
         """Estimate `cel.bind`, `optMap` or `optFlatMap`.
 
         cel-go expands each to a loop over an empty list. `node.optional` is set for the last two,
-        and `node.flat` only for `optFlatMap`.
+        and `node.is_flat` only for `optFlatMap`.
         """
         value = self.estimate(node.value)
         if node.optional:
-            bound = NodeEstimate(DYN, cost=1, element_sizes=value.element_sizes)
+            variable = NodeEstimate(DYN, cost=1, element_sizes=value.element_sizes)
         else:
-            bound = NodeEstimate(
+            variable = NodeEstimate(
                 DYN,
                 cost=1,
                 known_size=value.size_if_known,
@@ -379,7 +385,7 @@ class _Estimator:
                 element_sizes=value.element_sizes,
             )
         outer = self.locals
-        self.locals = outer | {node.name: bound}
+        self.locals = outer | {node.name: variable}
         body = self.estimate(node.body)
         self.locals = outer
         cost = LIST_CREATE_COST + value.cost + body.cost
@@ -392,7 +398,7 @@ class _Estimator:
             )
         # The expansion evaluates the value once more, and calls `hasValue` and `value` on it.
         # `optMap` also wraps the result in `optional.of`.
-        cost += value.cost + (2 if node.flat else 3)
+        cost += value.cost + (2 if node.is_flat else 3)
         return NodeEstimate(node.type, bounded(cost))
 
 
@@ -400,7 +406,7 @@ def _union(left: ElementSizes, right: ElementSizes) -> ElementSizes:
     return ElementSizes(left.keys.union(right.keys), left.values.union(right.values))
 
 
-def _range(sizes: list[Size]) -> Size:
+def _covering_size(sizes: list[Size]) -> Size:
     if not sizes:
-        return _ZERO
+        return _SIZE_ZERO
     return Size(min(size.least for size in sizes), max(size.most for size in sizes))

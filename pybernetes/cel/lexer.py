@@ -48,11 +48,11 @@ _INVALID_TOKEN: Final = re.compile(
 
 _KEYWORDS: Final = frozenset(("true", "false", "null", "in"))
 _CONTROL_CHARACTERS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
-_ESCAPED: Final = re.compile(
+_ESCAPE_IN_STRING: Final = re.compile(
     r"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(.))"
 )
 """An escape in a string. The groups: octal digits, hex digits, a code point, one character."""
-_BYTE_ESCAPED: Final = re.compile(rb"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|([^uU]))")
+_ESCAPE_IN_BYTES: Final = re.compile(rb"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|([^uU]))")
 """An escape in bytes. The groups: octal digits, hex digits, one character."""
 
 
@@ -65,7 +65,7 @@ class Token(NamedTuple):
     """The offset of its first character."""
 
 
-def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
+def tokenize(text: str, report: Callable[[int, str], None]) -> list[Token]:
     """Return the tokens, ending with `<EOF>`.
 
     Unrecognized text is skipped, after a call of `report(offset, message)`.
@@ -92,16 +92,16 @@ def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
 
 def _body(literal: str) -> tuple[str, bool]:
     """Return the text between a literal's quotes, and whether the literal is raw."""
-    raw = literal[0] in "rR"
-    quoted = literal[1:] if raw else literal
+    is_raw = literal[0] in "rR"
+    quoted = literal[1:] if is_raw else literal
     quote_length = 3 if len(quoted) >= 6 and quoted[:3] in ('"""', "'''") else 1
-    return quoted[quote_length:-quote_length].replace("\r\n", "\n").replace("\r", "\n"), raw
+    return quoted[quote_length:-quote_length].replace("\r\n", "\n").replace("\r", "\n"), is_raw
 
 
-def string(literal: str) -> str:
+def decode_string(literal: str) -> str:
     """Decode a string literal. Raises ValueError with cel-go's wording."""
-    body, raw = _body(literal)
-    return body if raw or "\\" not in body else _ESCAPED.sub(_unescape_character, body)
+    body, is_raw = _body(literal)
+    return body if is_raw or "\\" not in body else _ESCAPE_IN_STRING.sub(_unescape_character, body)
 
 
 def _unescape_character(escape: re.Match[str]) -> str:
@@ -115,17 +115,17 @@ def _unescape_character(escape: re.Match[str]) -> str:
     return chr(number)
 
 
-def bytes_of(literal: str) -> bytes:
+def decode_bytes(literal: str) -> bytes:
     """Decode a bytes literal. Raises ValueError with cel-go's wording."""
-    body, raw = _body(literal[1:])  # without the `b` prefix
+    body, is_raw = _body(literal[1:])  # without the `b` prefix
     encoded = body.encode()
-    if raw or b"\\" not in encoded:
+    if is_raw or b"\\" not in encoded:
         return encoded
     # Unicode escapes are not allowed in bytes. Look for `u` or `U` after an odd number of
     # backslashes; an even number only escape each other.
     if re.search(rb"(?<!\\)(?:\\\\)*\\[uU]", encoded):
         raise ValueError("unable to unescape string")
-    return _BYTE_ESCAPED.sub(_unescape_byte, encoded)
+    return _ESCAPE_IN_BYTES.sub(_unescape_byte, encoded)
 
 
 def _unescape_byte(escape: re.Match[bytes]) -> bytes:

@@ -1,7 +1,7 @@
 """Compiles CEL's `&&`, `||` and `? :` into closures, for `compiler.py`.
 
 A `Run` is such a closure. It takes a `Frame`, the list that holds the state of one evaluation, and
-returns the expression's value. `FAULTS` are the exception types that count as CEL errors.
+returns the expression's value.
 
 An operand is charged only if it is evaluated: its cost is taken from `frame[0]`, the remaining
 budget. Unlike in Python, an error in one operand of `&&` or `||` is dropped if another operand
@@ -11,7 +11,7 @@ decides the result.
 from typing import Any, NamedTuple
 
 from .access import Frame, Run
-from .loops import FAULTS, require_bool
+from .loops import EXPRESSION_ERRORS, require_bool
 
 
 class Operand(NamedTuple):
@@ -44,7 +44,7 @@ def logic(terms: list[Operand], *, stop_at: bool, is_bool: bool) -> Run:
                     return stop_at
                 if term_value is not otherwise:
                     require_bool(term_value)  # raises, as the value is neither True nor False
-            except FAULTS as error:
+            except EXPRESSION_ERRORS as error:
                 first_error = first_error or error
         if first_error:
             raise first_error
@@ -60,7 +60,7 @@ def _two_terms(left: Run, right: Run, right_cost: int, *, stop_at: bool) -> Run:
         try:
             if left(frame) is stop_at:
                 return stop_at
-        except FAULTS:
+        except EXPRESSION_ERRORS:
             frame[0] -= right_cost
             if right(frame) is stop_at:
                 return stop_at
@@ -71,25 +71,30 @@ def _two_terms(left: Run, right: Run, right_cost: int, *, stop_at: bool) -> Run:
     return run
 
 
-def choice(test: Run, yes: Operand, no: Operand, *, is_bool: bool) -> tuple[Run, int]:
-    """Compile `test ? yes : no`; return its closure and the cost of the cheaper branch.
+def conditional(
+    condition: Run, if_true: Operand, if_false: Operand, *, is_bool: bool
+) -> tuple[Run, int]:
+    """Compile `a ? b : c`; return its closure and the cost of the cheaper branch.
 
     The caller charges that cost. The closure charges only what the chosen branch costs beyond it.
     """
-    run_test = test if is_bool else lambda frame: require_bool(test(frame))
-    run_yes = yes.run
-    run_no = no.run
-    least = min(yes.cost, no.cost)
-    if yes.cost == no.cost:
-        return lambda frame: run_yes(frame) if run_test(frame) else run_no(frame), least
-    extra_for_yes = yes.cost - least
-    extra_for_no = no.cost - least
+    run_condition = condition if is_bool else lambda frame: require_bool(condition(frame))
+    run_if_true = if_true.run
+    run_if_false = if_false.run
+    cheaper_cost = min(if_true.cost, if_false.cost)
+    if if_true.cost == if_false.cost:
+        return (
+            lambda frame: run_if_true(frame) if run_condition(frame) else run_if_false(frame),
+            cheaper_cost,
+        )
+    extra_if_true = if_true.cost - cheaper_cost
+    extra_if_false = if_false.cost - cheaper_cost
 
     def run(frame: Frame) -> Any:
-        if run_test(frame):
-            frame[0] -= extra_for_yes
-            return run_yes(frame)
-        frame[0] -= extra_for_no
-        return run_no(frame)
+        if run_condition(frame):
+            frame[0] -= extra_if_true
+            return run_if_true(frame)
+        frame[0] -= extra_if_false
+        return run_if_false(frame)
 
-    return run, least
+    return run, cheaper_cost

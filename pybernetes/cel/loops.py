@@ -3,8 +3,8 @@
 A compiled expression, a `Run`, is a closure that takes a *frame* and returns a value. A frame is a
 list: `frame[0]` is the remaining cost budget, and each variable has an index after it, its *slot*.
 
-In `items.map(x, x > 0, x * 2)`, `iterate` stores each item in the slot of `x`, `test` computes
-`x > 0`, and `step` computes `x * 2`. Each item is charged what the macro's expansion costs in
+In `items.map(x, x > 0, x * 2)`, `iterate` stores each item in the slot of `x`, `condition` computes
+`x > 0`, and `transform` computes `x * 2`. Each item is charged what the macro's expansion costs in
 cel-go: comparisons, list appends and so on.
 """
 
@@ -15,7 +15,7 @@ from .access import Frame, Run
 from .equality import has_key
 from .errors import CostExceeded, EvaluationError
 
-FAULTS: Final = (
+EXPRESSION_ERRORS: Final = (
     EvaluationError,
     TypeError,
     AttributeError,
@@ -31,9 +31,8 @@ Python's own errors are among them: an unexpected null, for example, raises Type
 Iterate = Callable[[Frame], Iterator[None]]
 """Stores each item in the slots of a macro's variables in turn, and yields after each."""
 
-ALL_STEP: Final = 3
-"""The cost of one step of `all`."""
-EXISTS_STEP: Final = 4
+ALL_ITERATION_COST: Final = 3
+EXISTS_ITERATION_COST: Final = 4
 APPEND_COST: Final = 2
 """The cost of adding to the result so far: to a list, or to the count of `exists_one`."""
 
@@ -44,7 +43,7 @@ def _require_collection(value: Any) -> Iterable[Any]:
     raise EvaluationError("no such overload")
 
 
-def steps(collection: Run, slots: tuple[int, ...], cost: int) -> Iterate:
+def iterator(collection: Run, slots: tuple[int, ...], cost: int) -> Iterate:
     """Return the `Iterate` over the list or map that `collection` computes.
 
     A single slot gets each item of a list, or each key of a map. Two slots get the index and item,
@@ -63,12 +62,12 @@ def steps(collection: Run, slots: tuple[int, ...], cost: int) -> Iterate:
                 yield
 
         return single
-    first, second = slots
+    key_slot, value_slot = slots
 
     def pairs(frame: Frame) -> Iterator[Any]:
         value = _require_collection(collection(frame))
         entries = value.items() if isinstance(value, Mapping) else enumerate(value)
-        for frame[first], frame[second] in entries:
+        for frame[key_slot], frame[value_slot] in entries:
             if (remaining := frame[0] - cost) < 0:
                 raise CostExceeded
             frame[0] = remaining
@@ -84,7 +83,7 @@ def require_bool(value: Any) -> bool:
     raise EvaluationError("no such overload")
 
 
-def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) -> Run:
+def quantifier(iterate: Iterate, condition: Run, *, stop_at: bool, exit_cost: int) -> Run:
     """Compile `all`, which stops at the first `false`, or `exists`, at the first `true`.
 
     An error is raised only if no item short-circuits. `exit_cost` is the cost of the loop condition
@@ -97,7 +96,7 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
         iteration = iterate(frame)
         for _ in iteration:
             try:
-                outcome = test(frame)
+                outcome = condition(frame)
                 if outcome is stop_at:
                     # If another item remains, cel-go evaluates the loop condition once more. Peek
                     # at it, and charge `exit_cost` in place of the whole step.
@@ -108,7 +107,7 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
                     return stop_at
                 if outcome is not otherwise:
                     require_bool(outcome)  # raises, since it is neither true nor false
-            except FAULTS as error:
+            except EXPRESSION_ERRORS as error:
                 first_error = first_error or error
         if first_error:
             raise first_error
@@ -117,13 +116,13 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
     return run
 
 
-def exactly_one(iterate: Iterate, test: Run) -> Run:
+def exactly_one(iterate: Iterate, condition: Run) -> Run:
     """Compile `exists_one`. Unlike in `exists`, an error for any item is raised."""
 
     def run(frame: Frame) -> bool:
         count = 0
         for _ in iterate(frame):
-            if require_bool(test(frame)):
+            if require_bool(condition(frame)):
                 frame[0] -= APPEND_COST
                 count += 1
         return count == 1
@@ -131,34 +130,36 @@ def exactly_one(iterate: Iterate, test: Run) -> Run:
     return run
 
 
-def listing(iterate: Iterate, test: Run | None, step: Run, cost: int) -> Run:
-    """Compile `map`, `filter` or `transformList`. `cost` is charged per item that passes `test`."""
+def collect_list(iterate: Iterate, condition: Run | None, transform: Run, cost: int) -> Run:
+    """Compile `map`, `filter` or `transformList`. `cost` is charged per item of the result."""
 
     def run(frame: Frame) -> list[Any]:
         results = []
         for _ in iterate(frame):
-            if test is None or require_bool(test(frame)):
+            if condition is None or require_bool(condition(frame)):
                 frame[0] -= cost
-                results.append(step(frame))
+                results.append(transform(frame))
         return results
 
     return run
 
 
-def mapping(iterate: Iterate, test: Run | None, key_slot: int | None, step: Run, cost: int) -> Run:
+def collect_map(
+    iterate: Iterate, condition: Run | None, key_slot: int | None, transform: Run, cost: int
+) -> Run:
     """Compile `transformMap`, or `transformMapEntry` if there is no key slot.
 
-    In the former, `step` computes the new value for the current key. In the latter, it computes a
-    map whose entries are all added.
+    In `transformMap`, `transform` computes the new value for the current key. In
+    `transformMapEntry`, it computes a map whose entries are all added.
     """
 
     def run(frame: Frame) -> dict[Any, Any]:
         results: dict[Any, Any] = {}
         for _ in iterate(frame):
-            if test is not None and not require_bool(test(frame)):
+            if condition is not None and not require_bool(condition(frame)):
                 continue
             frame[0] -= cost
-            result = step(frame)
+            result = transform(frame)
             entries = result.items() if key_slot is None else ((frame[key_slot], result),)
             for name, value in entries:
                 if has_key(results, name):

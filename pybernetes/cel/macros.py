@@ -32,11 +32,10 @@ def expand(
         if function != "has" or len(arguments) != 1:
             return None
         tested = arguments[0]
-        # A `Select` is `a.b`. With `test` it is `has(a.b)`, which cannot be nested.
-        if not isinstance(tested, Select) or tested.test:
+        if not isinstance(tested, Select) or tested.is_has:
             issues.report(tested.at, "invalid argument to has() macro")
             return tested
-        return Select(at=offset, operand=tested.operand, field=tested.field, test=True)
+        return Select(at=offset, operand=tested.operand, field=tested.field, is_has=True)
     target = arguments[0]
     operands = arguments[1:]
     match function, operands:
@@ -51,8 +50,10 @@ def expand(
             names = _variable_names(
                 issues, [name], f"{function}() variable name must be a simple identifier"
             )
-            flat = function == "optFlatMap"
-            return Bind(at=offset, name=names[0], value=target, body=body, optional=True, flat=flat)
+            is_flat = function == "optFlatMap"
+            return Bind(
+                at=offset, name=names[0], value=target, body=body, optional=True, is_flat=is_flat
+            )
         case "sortBy", [name, key]:
             names = _variable_names(issues, [name], "argument is not an identifier")
             return _expand_sort_by(offset, target, names, key)
@@ -64,10 +65,10 @@ def _expand_sort_by(offset: int, target: Node, names: tuple[str, ...], key: Node
     keys = Loop(
         at=offset,
         macro="map",
-        range=Name(at=offset, name=_SORT_INPUT),
+        collection=Name(at=offset, name=_SORT_INPUT),
         names=names,
-        test=None,
-        step=key,
+        condition=None,
+        transform=key,
     )
     arguments = [Name(at=offset, name=_SORT_INPUT), keys]
     body = Call(at=offset, function="@sortByAssociatedKeys", arguments=arguments, member=True)
@@ -79,25 +80,38 @@ def _expand_loop(
 ) -> Node | None:
     """Expand a comprehension; return None if the call is not one.
 
-    The operands are the variables, an optional filter (`test`) and a transform (`step`), as in
+    The operands are the variables, an optional condition and a transform, as in
     `items.map(x, x > 0, x * 2)`. `filter`, `all` and the other quantifiers have no transform.
     """
     match function, operands:
         case "all" | "exists" | "exists_one" | "existsOne", [*names, body] if 0 < len(names) < 3:
             macro = _QUANTIFIERS[function]
             variable_names = _variable_names(issues, names, "argument must be a simple name")
-            return Loop(at=offset, macro=macro, range=target, names=variable_names, test=body)
+            return Loop(
+                at=offset, macro=macro, collection=target, names=variable_names, condition=body
+            )
         case "filter", [name, body]:
             variable_names = _variable_names(issues, [name], "argument is not an identifier")
-            return Loop(at=offset, macro="filter", range=target, names=variable_names, test=body)
-        case "map", [name, *tests, step] if len(tests) < 2:
+            return Loop(
+                at=offset, macro="filter", collection=target, names=variable_names, condition=body
+            )
+        case "map", [name, *conditions, transform] if len(conditions) < 2:
             variable_names = _variable_names(issues, [name], "argument is not an identifier")
-        case _, [key, value, *tests, step] if function in _TRANSFORMS and len(tests) < 2:
+        case _, [key, value, *conditions, transform] if (
+            function in _TRANSFORMS and len(conditions) < 2
+        ):
             variable_names = _variable_names(issues, [key, value], "argument must be a simple name")
         case _:
             return None
-    test = tests[0] if tests else None
-    return Loop(at=offset, macro=function, range=target, names=variable_names, test=test, step=step)
+    condition = conditions[0] if conditions else None
+    return Loop(
+        at=offset,
+        macro=function,
+        collection=target,
+        names=variable_names,
+        condition=condition,
+        transform=transform,
+    )
 
 
 def _variable_names(issues: Issues, operands: list[Node], problem: str) -> tuple[str, ...]:

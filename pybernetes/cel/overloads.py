@@ -4,8 +4,8 @@ One overload, and a library of it:
 
     TRIM = Overload(
         "trim", (STRING,), STRING, str.strip, member=True,
-        cost=lambda result, text: traversal(text),
-        estimate=lambda text: Estimate(text.size.times(0.1), text.size),
+        cost=lambda result, text: traversal_cost(text),
+        estimate=lambda text: Estimate(text.size.worst_cost(0.1), text.size),
     )
     STRINGS = Library((TRIM,))
 
@@ -28,9 +28,9 @@ from .types import CelType
 
 UNBOUNDED: Final = (1 << 64) - 1
 """The largest uint64. As a cost or a size, it means that no limit is known."""
-TRAVERSAL: Final = 0.1
+COST_PER_CHARACTER: Final = 0.1
 """The cost of reading one character of a string."""
-PATTERN: Final = 0.25
+COST_PER_PATTERN_CHARACTER: Final = 0.25
 """The matching cost factor per character of a regular expression."""
 LIST_CREATE_COST: Final = 10
 MAP_CREATE_COST: Final = 30
@@ -55,12 +55,12 @@ class Size(NamedTuple):
         """Return the smallest range that contains both."""
         return Size(min(self.least, other.least), max(self.most, other.most))
 
-    def times(self, factor: float) -> int:
+    def worst_cost(self, factor: float) -> int:
         """Return the worst-case cost at `factor` per unit of size."""
-        return scaled(self.most, factor)
+        return ceil_multiply(self.most, factor)
 
 
-UNKNOWN: Final = Size(0, UNBOUNDED)
+UNKNOWN_SIZE: Final = Size(0, UNBOUNDED)
 
 
 def bounded(cost: int) -> int:
@@ -68,12 +68,12 @@ def bounded(cost: int) -> int:
     return cost if cost < UNBOUNDED else UNBOUNDED
 
 
-def scaled(number: int, factor: float) -> int:
+def ceil_multiply(number: int, factor: float) -> int:
     """Return `number * factor`, rounded up and capped at UNBOUNDED."""
     return bounded(ceil(number * factor))
 
 
-def traversal(value: Any, factor: float = TRAVERSAL) -> int:
+def traversal_cost(value: Any, factor: float = COST_PER_CHARACTER) -> int:
     """Return the actual cost of reading a string, bytes, a list or a map once."""
     return ceil(len(value) * factor)
 

@@ -1,10 +1,9 @@
 """The CEL parser: text to AST, by recursive descent.
 
-The parser's methods are named for the part of the grammar that they parse. Its error messages
-imitate ANTLR, which cel-go uses: a token is "extraneous" if parsing can go on without it, and
-otherwise "mismatched". `expecting` is the list of tokens that such a message names.
+The error messages imitate ANTLR, which cel-go uses: a token is "extraneous" if parsing can go on
+without it, and otherwise "mismatched". `expecting` is the list of tokens that such a message names.
 
-From the lowest precedence to the highest, the methods call each other in this order:
+From the lowest precedence to the highest, the `parse_` methods call each other in this order:
 
     expression   a ? b : c
     logic        a || b, a && b
@@ -25,8 +24,8 @@ from typing import Any, Final
 from . import macros
 from .escaping import RESERVED
 from .issues import Issues
-from .lexer import Token, bytes_of, string, tokens
-from .tree import Call, Choice, Entry, List, Literal, Logic, Make, Map, Name, Node, Select
+from .lexer import Token, decode_bytes, decode_string, tokenize
+from .tree import Call, Conditional, Entry, List, Literal, Logic, Map, Name, NewObject, Node, Select
 from .types import BOOL, BYTES, DOUBLE, INT, NULL, STRING, UINT, CelType
 from .values import Uint
 
@@ -110,18 +109,18 @@ class _Parser:
     def __init__(self, text: str, issues: Issues, *, binds: bool) -> None:
         self.issues = issues
         self.binds = binds
-        self.tokens = tokens(text, issues.report)[::-1]
-        """The tokens after `next`, reversed: `tokens[-1]` is the one that follows it."""
-        self.next = self.tokens.pop()
+        self.following = tokenize(text, issues.report)[::-1]
+        """The tokens after `next`, reversed: `following[-1]` is the one that follows it."""
+        self.next = self.following.pop()
 
     def parse_all(self) -> Node:
-        tree = self.expression()
+        tree = self.parse_expression()
         if self.next.kind != "<EOF>":
-            is_last_token = self.tokens[-1].kind == "<EOF>"
-            self.syntax_error("<EOF>", "extraneous" if is_last_token else "mismatched")
+            is_last_token = self.following[-1].kind == "<EOF>"
+            self.report_syntax_error("<EOF>", "extraneous" if is_last_token else "mismatched")
         return tree
 
-    def syntax_error(self, expecting: str, error_kind: str = "mismatched") -> None:
+    def report_syntax_error(self, expecting: str, error_kind: str = "mismatched") -> None:
         token = self.next
         self.issues.report(
             token.at, f"Syntax error: {error_kind} input '{token.text}' expecting {expecting}"
@@ -130,8 +129,8 @@ class _Parser:
     def take(self) -> Token:
         """Return the next token and advance. At the end, `next` stays at <EOF>."""
         token = self.next
-        if self.tokens:
-            self.next = self.tokens.pop()
+        if self.following:
+            self.next = self.following.pop()
         return token
 
     def accept(self, kind: str) -> bool:
@@ -144,32 +143,34 @@ class _Parser:
     def expect(self, kind: str, expecting: str = "") -> Token:
         """Take a token of this kind. Report and skip one stray token before it, or else abort."""
         if self.next.kind != kind:
-            if self.tokens and self.tokens[-1].kind == kind:
-                self.syntax_error(expecting or f"'{kind}'", "extraneous")
+            if self.following and self.following[-1].kind == kind:
+                self.report_syntax_error(expecting or f"'{kind}'", "extraneous")
                 self.take()
             else:
-                self.syntax_error(expecting or f"'{kind}'")
+                self.report_syntax_error(expecting or f"'{kind}'")
                 raise _Aborted
         return self.take()
 
-    def expression(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
-        test = self.logic(expecting)
+    def parse_expression(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
+        condition = self.parse_logic(expecting)
         if self.next.kind != "?":
-            return test
+            return condition
         offset = self.take().at
-        yes = self.logic()
+        if_true = self.parse_logic()
         self.expect(":")
-        return Choice(at=offset, test=test, yes=yes, no=self.expression())
+        return Conditional(
+            at=offset, condition=condition, if_true=if_true, if_false=self.parse_expression()
+        )
 
-    def logic(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
+    def parse_logic(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         """Parse `a && b || c && d`; one method handles both levels to save stack frames."""
         alternatives: list[Node] = []
         and_offset = or_offset = -1
         while True:
-            terms = [self.binary(0, expecting)]
+            terms = [self.parse_binary(0, expecting)]
             while self.next.kind == "&&":
                 and_offset = self.take().at
-                terms.append(self.binary(0))
+                terms.append(self.parse_binary(0))
             alternatives.append(
                 terms[0] if len(terms) == 1 else Logic(at=and_offset, is_or=False, terms=terms)
             )
@@ -182,22 +183,22 @@ class _Parser:
             else Logic(at=or_offset, is_or=True, terms=alternatives)
         )
 
-    def binary(self, level: int, expecting: str = _EXPECT_EXPRESSION) -> Node:
-        """Parse an operand, and the operators after it whose precedence is at least `level`."""
-        left = self.unary(expecting)
-        return self.operators(left, level) if self.next.kind in _OPERATORS else left
+    def parse_binary(self, precedence_min: int, expecting: str = _EXPECT_EXPRESSION) -> Node:
+        """Parse an operand, and the operators after it that have at least this precedence."""
+        left = self.parse_unary(expecting)
+        return self.parse_operators(left, precedence_min) if self.next.kind in _OPERATORS else left
 
-    def operators(self, left: Node, level: int) -> Node:
-        """Parse left-associative operators whose precedence is at least `level`."""
+    def parse_operators(self, left: Node, precedence_min: int) -> Node:
+        """Parse left-associative operators whose precedence is at least `precedence_min`."""
         for _ in range(DEPTH_MAX):
             operator_precedence, function = _OPERATORS.get(self.next.kind, _NO_OPERATOR)
-            if operator_precedence < level:
+            if operator_precedence < precedence_min:
                 return left
             offset = self.take().at
-            right = self.unary()
+            right = self.parse_unary()
             # Operators that bind more tightly belong to the right operand, as in `a + b * c`.
             while _OPERATORS.get(self.next.kind, _NO_OPERATOR)[0] > operator_precedence:
-                right = self.operators(right, operator_precedence + 1)
+                right = self.parse_operators(right, operator_precedence + 1)
             left = Call(at=offset, function=function, arguments=[left, right])
         raise self.report_too_deep()
 
@@ -206,34 +207,36 @@ class _Parser:
         self.issues.report(-1, f"expression recursion limit exceeded: {DEPTH_MAX}")
         return _Aborted()
 
-    def unary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
+    def parse_unary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         sign = self.next
         if sign.kind not in ("!", "-"):
-            return self.member(self.primary(expecting))
-        if sign.kind == "-" and self.tokens[-1].kind in ("NUM_INT", "NUM_FLOAT"):
+            return self.parse_member(self.parse_primary(expecting))
+        if sign.kind == "-" and self.following[-1].kind in ("NUM_INT", "NUM_FLOAT"):
             # The sign is part of the literal: the smallest int64 has no positive counterpart.
             self.take()
-            return self.member(self.number(self.take(), sign))
+            return self.parse_member(self.parse_number(self.take(), sign))
         count = 0
         while self.next.kind == sign.kind:
             self.take()
             count += 1
-        operand = self.member(self.primary())
+        operand = self.parse_member(self.parse_primary())
         if count % 2 == 0:  # `!!a` and `--a` are `a`
             return operand
         return Call(at=sign.at, function=f"{sign.kind}_", arguments=[operand])
 
-    def member(self, node: Node) -> Node:
+    def parse_member(self, node: Node) -> Node:
         """Parse what follows an operand: field selections, member calls, indexes and `{...}`."""
         for _ in range(DEPTH_MAX):
             token = self.next
             if token.kind == ".":
                 self.take()
                 optional = self.accept("?")
-                name = self.member_name()
+                name = self.parse_member_name()
                 if self.next.kind == "(" and name.kind == "IDENTIFIER" and not optional:
                     offset = self.take().at
-                    node = self.call(offset, name.text, [node, *self.arguments(")")], member=True)
+                    node = self.expand_call(
+                        offset, name.text, [node, *self.parse_arguments(")")], member=True
+                    )
                 else:
                     node = Select(
                         at=token.at,
@@ -244,65 +247,67 @@ class _Parser:
             elif token.kind == "[":
                 self.take()
                 function = "_[?_]" if self.accept("?") else "_[_]"
-                node = Call(at=token.at, function=function, arguments=[node, self.expression()])
+                node = Call(
+                    at=token.at, function=function, arguments=[node, self.parse_expression()]
+                )
                 self.expect("]")
             elif token.kind == "{" and (type_name := _qualified_name(node)):
                 # `TypeName{field: value}` constructs an object.
                 self.take()
-                node = Make(at=token.at, name=type_name, fields=self.fields())
+                node = NewObject(at=token.at, name=type_name, fields=self.parse_fields())
             else:
                 return node
         raise self.report_too_deep()
 
-    def member_name(self) -> Token:
+    def parse_member_name(self) -> Token:
         """Take the name that follows a dot; abort if there is none."""
         name = self.next
         if name.kind in ("IDENTIFIER", "ESC_IDENTIFIER"):
             return self.take()
         if name.kind in _KEYWORD_LITERALS:
-            self.syntax_error("IDENTIFIER")
+            self.report_syntax_error("IDENTIFIER")
         else:
             problem = f"no viable alternative at input '.{name.text}'"
             self.issues.report(name.at, f"Syntax error: {problem}")
         raise _Aborted
 
-    def primary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
+    def parse_primary(self, expecting: str = _EXPECT_EXPRESSION) -> Node:
         if self.next.kind not in _EXPRESSION_STARTS or self.next.kind in ("-", "!"):
-            self.unexpected(expecting)
+            self.skip_unexpected(expecting)
         token = self.take()
         match token.kind:
             case "(":
-                node = self.expression()
+                node = self.parse_expression()
                 self.expect(")")
                 return node
             case "[":
-                return List(at=token.at, items=self.items())
+                return List(at=token.at, items=self.parse_items())
             case "{":
-                return Map(at=token.at, entries=self.entries())
+                return Map(at=token.at, entries=self.parse_entries())
             case "true" | "false" | "null":
-                kind, value = _KEYWORD_LITERALS[token.kind]
-                return Literal(at=token.at, type=kind, value=value)
+                literal_type, value = _KEYWORD_LITERALS[token.kind]
+                return Literal(at=token.at, type=literal_type, value=value)
             case "IDENTIFIER" | ".":
-                return self.name(token)
+                return self.parse_name(token)
             case "STRING" | "BYTES":
-                return self.text(token)
-        return self.number(token)
+                return self.parse_string(token)
+        return self.parse_number(token)
 
-    def unexpected(self, expecting: str) -> None:
+    def skip_unexpected(self, expecting: str) -> None:
         """Report an unexpected token; skip it if an expression follows, otherwise abort."""
-        following = self.tokens[-1].kind if self.tokens else None
+        following = self.following[-1].kind if self.following else None
         if following in _EXPRESSION_STARTS and following not in ("-", "!"):
-            self.syntax_error(expecting, "extraneous")
+            self.report_syntax_error(expecting, "extraneous")
             self.take()
             return
-        self.syntax_error(expecting)
+        self.report_syntax_error(expecting)
         # If the stray token is the last one, the end of the input is reported as a second error.
-        if self.next.kind != "<EOF>" and self.tokens[-1].kind == "<EOF>":
+        if self.next.kind != "<EOF>" and self.following[-1].kind == "<EOF>":
             self.take()
-            self.syntax_error(expecting)
+            self.report_syntax_error(expecting)
         raise _Aborted
 
-    def name(self, token: Token) -> Node:
+    def parse_name(self, token: Token) -> Node:
         """Parse a variable or a function call, whose first token is taken: its name or a dot."""
         dot = ""
         if token.kind == ".":
@@ -315,26 +320,28 @@ class _Parser:
         if not is_call:
             return Name(at=token.at, name=dot + token.text if token.text else "")
         offset = self.take().at
-        return self.call(offset, token.text, self.arguments(")"), member=False)
+        return self.expand_call(offset, token.text, self.parse_arguments(")"), member=False)
 
-    def call(self, offset: int, function: str, arguments: list[Node], *, member: bool) -> Node:
+    def expand_call(
+        self, offset: int, function: str, arguments: list[Node], *, member: bool
+    ) -> Node:
         """Return the node of a call, or its expansion if it is a macro such as `has` or `all`."""
         expanded = macros.expand(
             offset, function, arguments, self.issues, member=member, binds=self.binds
         )
         return expanded or Call(at=offset, function=function, arguments=arguments, member=member)
 
-    def text(self, token: Token) -> Node:
+    def parse_string(self, token: Token) -> Node:
         """Return the literal for a string or bytes token, with its escape sequences decoded."""
         try:
             if token.kind == "STRING":
-                return Literal(at=token.at, type=STRING, value=string(token.text))
-            return Literal(at=token.at, type=BYTES, value=bytes_of(token.text))
+                return Literal(at=token.at, type=STRING, value=decode_string(token.text))
+            return Literal(at=token.at, type=BYTES, value=decode_bytes(token.text))
         except ValueError as error:
             self.issues.report(token.at, str(error))
             return Literal(at=token.at, type=STRING, value="")
 
-    def number(self, token: Token, sign: Token | None = None) -> Node:
+    def parse_number(self, token: Token, sign: Token | None = None) -> Node:
         """Return the literal for a number token. `sign` is the minus before it, if any."""
         text = token.text.rstrip("uU") if token.kind == "NUM_UINT" else token.text
         offset = (sign or token).at
@@ -356,74 +363,81 @@ class _Parser:
             self.issues.report(offset, "invalid int literal")
         return Literal(at=offset, type=INT, value=value)
 
-    def arguments(self, close: str) -> list[Node]:
+    def parse_arguments(self, closing_bracket: str) -> list[Node]:
         nodes: list[Node] = []
-        while self.next.kind != close or nodes:  # after a comma, an argument must follow
+        while self.next.kind != closing_bracket or nodes:  # after a comma, an argument must follow
             nodes.append(
-                self.expression(_AFTER_BRACKET[close] if not nodes else _EXPECT_EXPRESSION)
+                self.parse_expression(
+                    _AFTER_BRACKET[closing_bracket] if not nodes else _EXPECT_EXPRESSION
+                )
             )
             if not self.accept(","):
                 break
-        self.expect(close)
+        self.expect(closing_bracket)
         return nodes
 
-    def comma_separated(self, close: str, parse_entry: Callable[[bool, str], Entry]) -> list[Entry]:
-        """Parse comma-separated entries up to `close`; a trailing or lone comma is allowed.
+    def parse_comma_separated(
+        self, closing_bracket: str, parse_entry: Callable[[bool, str], Entry]
+    ) -> list[Entry]:
+        """Parse comma-separated entries; a trailing or lone comma is allowed.
 
         `parse_entry(optional, expecting)` parses one entry. `optional` says that a `?` preceded it.
         """
         entries: list[Entry] = []
-        while self.next.kind != close:
+        while self.next.kind != closing_bracket:
             if not entries and self.accept(","):
                 break
             optional = self.accept("?")
             entries.append(
-                parse_entry(optional, _EXPECT_EXPRESSION if entries else _AFTER_BRACKET[close])
+                parse_entry(
+                    optional, _EXPECT_EXPRESSION if entries else _AFTER_BRACKET[closing_bracket]
+                )
             )
             if not self.accept(","):
                 break
-        self.expect(close)
+        self.expect(closing_bracket)
         return entries
 
-    def items(self) -> list[Entry]:
-        """Parse the rest of a list, `a, b]`. Its entries have None as their key."""
+    def parse_items(self) -> list[Entry]:
+        """Parse the rest of a list, `a, b]`."""
 
         def parse_item(optional: bool, expecting: str) -> Entry:
-            return Entry(self.next.at, None, self.expression(expecting), optional=optional)
+            return Entry(
+                self.next.at, key=None, value=self.parse_expression(expecting), optional=optional
+            )
 
-        return self.comma_separated("]", parse_item)
+        return self.parse_comma_separated("]", parse_item)
 
-    def entries(self) -> list[Entry]:
+    def parse_entries(self) -> list[Entry]:
         """Parse the rest of a map, `key: value}`."""
 
         def parse_entry(optional: bool, expecting: str) -> Entry:
-            key = self.expression(expecting)
+            key = self.parse_expression(expecting)
             offset = self.expect(":").at
-            return Entry(offset, key, self.expression(), optional=optional)
+            return Entry(offset, key, self.parse_expression(), optional=optional)
 
-        return self.comma_separated("}", parse_entry)
+        return self.parse_comma_separated("}", parse_entry)
 
-    def fields(self) -> list[Entry]:
+    def parse_fields(self) -> list[Entry]:
         """Parse the rest of an object, `field: value}`."""
 
         def parse_field(optional: bool, _: str) -> Entry:
             if self.next.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
-                self.syntax_error(
-                    _EXPECT_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched"
+                self.report_syntax_error(
+                    _EXPECT_FIELD, "extraneous" if len(self.following) > 1 else "mismatched"
                 )
                 raise _Aborted
             name = self.take().text.strip("`")
             offset = self.expect(":").at
-            return Entry(offset, name, self.expression(), optional=optional)
+            return Entry(offset, name, self.parse_expression(), optional=optional)
 
-        return self.comma_separated("}", parse_field)
+        return self.parse_comma_separated("}", parse_field)
 
 
 def _qualified_name(node: Node) -> str:
     """Return the qualified name `a.b.c` if the node is a plain select chain, else ""."""
     names: list[str] = []
-    # `optional` marks `a.?b`, and `test` marks `has(a.b)`.
-    while isinstance(node, Select) and not node.optional and not node.test:
+    while isinstance(node, Select) and not node.optional and not node.is_has:
         names.append(node.field)
         node = node.operand
     return ".".join([node.name, *names[::-1]]) if isinstance(node, Name) else ""

@@ -7,7 +7,7 @@ pkg/cel/common/valuesunstructured.go.
 from collections.abc import Callable
 from typing import Any
 
-from .access import READ
+from .access import CONVERTERS
 from .equality import ITEMS_PER_COST, Spend, equal, has_key
 from .errors import EvaluationError
 from .escaping import escape
@@ -23,8 +23,8 @@ def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool
     if type(left) is not type(right) or type(left) not in (list, dict):
         if equal(left, right, spend):
             return True
-        read = READ.get(cel_type.kind)  # converts JSON to a CEL value, such as text to a timestamp
-        return read is not None and equal(read(left), read(right), spend)
+        convert = CONVERTERS.get(cel_type.kind)  # such as from text to a timestamp
+        return convert is not None and equal(convert(left), convert(right), spend)
     if nested:
         spend(len(left) // ITEMS_PER_COST)
     if len(left) != len(right):
@@ -67,7 +67,7 @@ def _same_items(cel_type: CelType, left: list[Any], right: list[Any], spend: Spe
         return all(
             same(element_type, item, counterpart, spend, nested=True) for item, counterpart in pairs
         )
-    identity = _identity(cel_type.keys)
+    identity = _identity_function(cel_type.keys)
     by_identity = {identity(item): item for item in left}
     if len(set(map(identity, right))) != len(by_identity):
         return False
@@ -82,12 +82,12 @@ def _same_items(cel_type: CelType, left: list[Any], right: list[Any], spend: Spe
 
 def merged(keys: tuple[str, ...], left: list[Any], right: list[Any]) -> list[Any]:
     """Concatenate lists of list-type set or map; an item replaces one with the same keys."""
-    identity = _identity(keys)
+    identity = _identity_function(keys)
     by_identity = {identity(item): item for item in left}
     return list((by_identity | {identity(item): item for item in right}).values())
 
 
-def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
+def _identity_function(keys: tuple[str, ...]) -> Callable[[Any], Any]:
     """Return the function that identifies a list item: by its `keys`, or in a set by its value."""
     if not keys:
         return _hashable

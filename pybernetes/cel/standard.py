@@ -6,12 +6,10 @@ are here for the checker only; the compiler implements them.
 An `Overload` has a name, parameter types, a result type and an implementation. With `member` it is
 called as a method, as in `text.size()`. Kubernetes limits the cost of expressions: `cost` computes
 that of a call from its result and arguments, and `estimate` predicts it from the arguments' sizes
-before anything runs. `TRAVERSAL` is the cost per character of a string, and `PATTERN` that per
-character of a regular expression.
+before anything runs.
 
-An argument's `size` is a range, `Size(least, most)`, and `size.times(factor)` is the worst-case
-cost, `most * factor`. An `Estimate` has a worst-case cost, and perhaps the size of the result.
-`traversal(text)` is the actual cost of reading a text once.
+An argument's `size` is a range, `Size(least, most)`. An `Estimate` has a worst-case cost, and
+perhaps the size of the result.
 
 `int64`, `uint64`, `duration` and `timestamp` build a value, and raise an error on overflow.
 
@@ -27,8 +25,16 @@ from . import regex
 from .conversions import CONVERSIONS, int64, uint64
 from .equality import is_zero
 from .errors import EvaluationError
-from .overloads import PATTERN, TRAVERSAL, Estimate, Library, Overload, Size, traversal
-from .times import PARTS, SECOND, duration, local, timestamp
+from .overloads import (
+    COST_PER_CHARACTER,
+    COST_PER_PATTERN_CHARACTER,
+    Estimate,
+    Library,
+    Overload,
+    Size,
+    traversal_cost,
+)
+from .times import SECOND, TIMESTAMP_GETTERS, duration, in_zone, timestamp
 from .types import (
     BOOL,
     BYTES,
@@ -58,15 +64,22 @@ Estimator = Callable[..., Estimate]
 
 def _binary(
     name: str,
-    kind: CelType,
+    operand_type: CelType,
     function: Callable[..., Any],
     result: CelType | None = None,
     *,
     cost: int | CostFunction = 1,
     estimate: Estimator | None = None,
 ) -> Overload:
-    """Return a binary operator on two operands of type `kind`, which is also the default result."""
-    return Overload(name, (kind, kind), result or kind, function, cost=cost, estimate=estimate)
+    """Return a binary operator whose result has the operands' type, unless `result` is given."""
+    return Overload(
+        name,
+        (operand_type, operand_type),
+        result or operand_type,
+        function,
+        cost=cost,
+        estimate=estimate,
+    )
 
 
 def _quotient(left: int, right: int) -> int:
@@ -93,20 +106,20 @@ def _divide_doubles(left: float, right: float) -> float:
 
 
 def _concat_cost(result: Any, left: Any, right: Any) -> int:
-    return ceil(len(result) * TRAVERSAL)
+    return ceil(len(result) * COST_PER_CHARACTER)
 
 
 def _concat_estimate(left: Any, right: Any) -> Estimate:
     size = left.size.plus(right.size)
-    return Estimate(size.times(TRAVERSAL), size)
+    return Estimate(size.worst_cost(COST_PER_CHARACTER), size)
 
 
 def _compare_cost(result: bool, left: Any, right: Any) -> int:
-    return ceil(min(len(left), len(right)) * TRAVERSAL)
+    return ceil(min(len(left), len(right)) * COST_PER_CHARACTER)
 
 
 def _compare_estimate(left: Any, right: Any) -> Estimate:
-    return Estimate(Size(0, min(left.size.most, right.size.most)).times(TRAVERSAL))
+    return Estimate(Size(0, min(left.size.most, right.size.most)).worst_cost(COST_PER_CHARACTER))
 
 
 _ARITHMETIC: Final = (
@@ -151,7 +164,9 @@ _ARITHMETIC: Final = (
             moment.nanoseconds - span.nanoseconds, moment.offset_minutes
         ),
     ),
-    _binary("_-_", TIMESTAMP, lambda a, b: duration(a.nanoseconds - b.nanoseconds), DURATION),
+    _binary(
+        "_-_", TIMESTAMP, lambda a, b: duration(a.nanoseconds - b.nanoseconds), result=DURATION
+    ),
     _binary("_-_", UINT, lambda a, b: uint64(a - b)),
     _binary("_*_", DOUBLE, operator.mul),
     _binary("_*_", INT, lambda a, b: int64(a * b)),
@@ -178,39 +193,38 @@ def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overlo
 
     integers = (INT, UINT)
     return (
-        _binary(name, BOOL, compare, BOOL),
+        _binary(name, BOOL, compare, result=BOOL),
         *(Overload(name, (left, right), BOOL, compare) for left in integers for right in integers),
         *(Overload(name, (left, DOUBLE), BOOL, compare_floats) for left in (*integers, DOUBLE)),
         *(Overload(name, (DOUBLE, right), BOOL, compare_floats) for right in integers),
-        _binary(name, STRING, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
-        _binary(name, BYTES, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
+        _binary(name, STRING, compare, result=BOOL, cost=_compare_cost, estimate=_compare_estimate),
+        _binary(name, BYTES, compare, result=BOOL, cost=_compare_cost, estimate=_compare_estimate),
         _binary(name, TIMESTAMP, compare_times, result=BOOL),
         _binary(name, DURATION, compare_times, result=BOOL),
     )
 
 
-def _unused(*_: Any) -> None:
-    """Stand in for a function that the compiler implements itself."""
+def _implemented_by_compiler(*_: Any) -> None:
     raise AssertionError
 
 
 _CHECKER_ONLY: Final = (
-    *(_binary(name, _A, _unused, BOOL) for name in ("_==_", "_!=_")),
-    Overload("@in", (_A, _LIST), BOOL, _unused),
-    Overload("@in", (_A, _MAP), BOOL, _unused),
-    Overload("_[_]", (_LIST, INT), _A, _unused),
-    Overload("_[_]", (_MAP, _A), _B, _unused),
-    Overload("_[_]", (optional_of(_LIST), INT), optional_of(_A), _unused),
-    Overload("_[_]", (optional_of(_MAP), _A), optional_of(_B), _unused),
-    Overload("_[?_]", (_LIST, INT), optional_of(_A), _unused),
-    Overload("_[?_]", (optional_of(_LIST), INT), optional_of(_A), _unused),
-    Overload("_[?_]", (_MAP, _A), optional_of(_B), _unused),
-    Overload("_[?_]", (optional_of(_MAP), _A), optional_of(_B), _unused),
+    *(_binary(name, _A, _implemented_by_compiler, result=BOOL) for name in ("_==_", "_!=_")),
+    Overload("@in", (_A, _LIST), BOOL, _implemented_by_compiler),
+    Overload("@in", (_A, _MAP), BOOL, _implemented_by_compiler),
+    Overload("_[_]", (_LIST, INT), _A, _implemented_by_compiler),
+    Overload("_[_]", (_MAP, _A), _B, _implemented_by_compiler),
+    Overload("_[_]", (optional_of(_LIST), INT), optional_of(_A), _implemented_by_compiler),
+    Overload("_[_]", (optional_of(_MAP), _A), optional_of(_B), _implemented_by_compiler),
+    Overload("_[?_]", (_LIST, INT), optional_of(_A), _implemented_by_compiler),
+    Overload("_[?_]", (optional_of(_LIST), INT), optional_of(_A), _implemented_by_compiler),
+    Overload("_[?_]", (_MAP, _A), optional_of(_B), _implemented_by_compiler),
+    Overload("_[?_]", (optional_of(_MAP), _A), optional_of(_B), _implemented_by_compiler),
 )
 
 
 def _contains_cost(result: Any, left: str, right: str) -> int:
-    return traversal(left) * traversal(right)
+    return traversal_cost(left) * traversal_cost(right)
 
 
 def _contains_estimate(text: Any, part: Any) -> Estimate:
@@ -218,18 +232,20 @@ def _contains_estimate(text: Any, part: Any) -> Estimate:
 
     They are Sizes because `product` caps the result.
     """
-    text_cost = Size(0, text.size.times(TRAVERSAL))
-    part_cost = Size(0, part.size.times(TRAVERSAL))
+    text_cost = Size(0, text.size.worst_cost(COST_PER_CHARACTER))
+    part_cost = Size(0, part.size.worst_cost(COST_PER_CHARACTER))
     return Estimate(text_cost.product(part_cost).most)
 
 
 def _match_cost(result: Any, text: str, pattern: str) -> int:
-    return ceil((1 + len(text)) * TRAVERSAL) * traversal(pattern, PATTERN)
+    return ceil((1 + len(text)) * COST_PER_CHARACTER) * traversal_cost(
+        pattern, COST_PER_PATTERN_CHARACTER
+    )
 
 
 def _match_estimate(text: Any, pattern: Any) -> Estimate:
-    text_cost = Size(0, text.size.plus(Size(1, 1)).times(TRAVERSAL))
-    pattern_cost = Size(0, pattern.size.times(PATTERN))
+    text_cost = Size(0, text.size.plus(Size(1, 1)).worst_cost(COST_PER_CHARACTER))
+    pattern_cost = Size(0, pattern.size.worst_cost(COST_PER_PATTERN_CHARACTER))
     return Estimate(text_cost.product(pattern_cost).most)
 
 
@@ -250,8 +266,8 @@ _STRINGS: Final = (
             BOOL,
             function,
             member=True,
-            cost=lambda result, text, part: traversal(text),
-            estimate=lambda text, part: Estimate(part.size.times(TRAVERSAL)),
+            cost=lambda result, text, part: traversal_cost(text),
+            estimate=lambda text, part: Estimate(part.size.worst_cost(COST_PER_CHARACTER)),
         )
         for name, function in (("endsWith", str.endswith), ("startsWith", str.startswith))
     ),
@@ -268,25 +284,22 @@ _STRINGS: Final = (
         for member in (False, True)
     ),
     *(
-        Overload("size", (kind,), INT, len, member=member)
-        for kind in (BYTES, _LIST, _MAP, STRING)
+        Overload("size", (operand_type,), INT, len, member=member)
+        for operand_type in (BYTES, _LIST, _MAP, STRING)
         for member in (False, True)
     ),
 )
 
 
-def _timestamp_getters(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...]:
-    """Return a getter such as `getHours`, without and with a time zone argument.
-
-    `local` converts the timestamp to a datetime in that zone, from which `part` takes the number.
-    """
+def _timestamp_getters(name: str, get_part: Callable[[Any], int]) -> tuple[Overload, ...]:
+    """Return a getter such as `getHours`, without and with a time zone argument."""
     return (
-        Overload(name, (TIMESTAMP,), INT, lambda timestamp: part(local(timestamp)), member=True),
+        Overload(name, (TIMESTAMP,), INT, lambda moment: get_part(in_zone(moment)), member=True),
         Overload(
             name,
             (TIMESTAMP, STRING),
             INT,
-            lambda timestamp, zone: part(local(timestamp, zone)),
+            lambda moment, zone: get_part(in_zone(moment, zone)),
             member=True,
         ),
     )
@@ -296,13 +309,17 @@ def _duration_getter(unit: int) -> Callable[[Duration], int]:
     return lambda delta: _quotient(delta.nanoseconds, unit)
 
 
-def _milliseconds(timestamp: Timestamp, zone: str = "UTC") -> int:
-    local(timestamp, zone)  # raises for an unknown zone
-    return timestamp.nanoseconds % SECOND // 1_000_000
+def _milliseconds(moment: Timestamp, zone: str = "UTC") -> int:
+    in_zone(moment, zone)  # raises for an unknown zone
+    return moment.nanoseconds % SECOND // 1_000_000
 
 
 _TIMES: Final = (
-    *(overload for name, part in PARTS.items() for overload in _timestamp_getters(name, part)),
+    *(
+        overload
+        for name, part in TIMESTAMP_GETTERS.items()
+        for overload in _timestamp_getters(name, part)
+    ),
     Overload("getMilliseconds", (TIMESTAMP,), INT, _milliseconds, member=True),
     Overload("getMilliseconds", (TIMESTAMP, STRING), INT, _milliseconds, member=True),
     Overload("getHours", (DURATION,), INT, _duration_getter(3600 * SECOND), member=True),
@@ -338,8 +355,8 @@ _OPTIONALS: Final = (
     Overload("optional.none", (), _OPTION, lambda: NONE),
     Overload("value", (_OPTION,), _A, _value, member=True),
     Overload("hasValue", (_OPTION,), BOOL, lambda option: option.present, member=True),
-    Overload("or", (_OPTION, _OPTION), _OPTION, _unused, member=True),
-    Overload("orValue", (_OPTION, _A), _A, _unused, member=True),
+    Overload("or", (_OPTION, _OPTION), _OPTION, _implemented_by_compiler, member=True),
+    Overload("orValue", (_OPTION, _A), _A, _implemented_by_compiler, member=True),
     Overload(
         "first", (_LIST,), _OPTION, lambda items: Optional(items[0]) if items else NONE, member=True
     ),

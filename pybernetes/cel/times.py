@@ -66,11 +66,11 @@ def parse_duration(text: str) -> Duration:
         ) from None
 
 
-def format_timestamp(timestamp: Timestamp) -> str:
+def format_timestamp(moment: Timestamp) -> str:
     """Format as RFC 3339, without trailing zeros in the fraction."""
-    seconds, fraction = divmod(timestamp.nanoseconds, SECOND)
+    seconds, fraction = divmod(moment.nanoseconds, SECOND)
     decimals = _format_fraction(fraction)
-    offset_minutes = timestamp.offset_minutes
+    offset_minutes = moment.offset_minutes
     wall_time = _EPOCH + timedelta(seconds=seconds, minutes=offset_minutes)
     text = wall_time.replace(tzinfo=None).isoformat()
     if not offset_minutes:
@@ -105,15 +105,15 @@ def _zone(name: str) -> tzinfo:
         raise EvaluationError(f"unknown time zone {name}") from None
 
 
-def local(timestamp: Timestamp, zone: str = "UTC") -> datetime:
+def in_zone(moment: Timestamp, zone: str = "UTC") -> datetime:
     """Convert a timestamp to a datetime in a time zone."""
     try:
-        return (_EPOCH + timedelta(seconds=timestamp.nanoseconds // SECOND)).astimezone(_zone(zone))
+        return (_EPOCH + timedelta(seconds=moment.nanoseconds // SECOND)).astimezone(_zone(zone))
     except OverflowError:
         raise EvaluationError("timestamp overflow") from None
 
 
-PARTS: Final[dict[str, Any]] = {
+TIMESTAMP_GETTERS: Final[dict[str, Any]] = {
     "getFullYear": lambda moment: moment.year,
     "getMonth": lambda moment: moment.month - 1,
     "getDayOfYear": lambda moment: moment.timetuple().tm_yday - 1,

@@ -36,12 +36,12 @@ class Name(Node):
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Select(Node):
-    """A field selection: `a.b`, `a.?b` if `optional`, or `has(a.b)` if `test`."""
+    """A field selection: `a.b`, `a.?b` if `optional`, or `has(a.b)` if `is_has`."""
 
     operand: Node
     field: str
     optional: bool = False
-    test: bool = False
+    is_has: bool = False
     key: str = ""
     """The field's key in the JSON tree."""
 
@@ -68,12 +68,12 @@ class Logic(Node):
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
-class Choice(Node):
-    """A conditional: `test ? yes : no`."""
+class Conditional(Node):
+    """A conditional: `condition ? if_true : if_false`."""
 
-    test: Node
-    yes: Node
-    no: Node
+    condition: Node
+    if_true: Node
+    if_false: Node
 
 
 class Entry:
@@ -106,7 +106,7 @@ class Map(Node):
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
-class Make(Node):
+class NewObject(Node):
     """An object construction: `Object.spec{replicas: 3}`."""
 
     name: str
@@ -118,13 +118,13 @@ class Loop(Node):
     """A comprehension macro over a list or map, such as `all`, `map` or `filter`."""
 
     macro: str
-    range: Node
+    collection: Node
     """The list or map to iterate over."""
     names: tuple[str, ...]
     """One variable for items or keys, or two: index and item, or key and value."""
-    test: Node | None
+    condition: Node | None
     """The condition of `all`, `exists`, `exists_one` and `filter`; the filter of the others."""
-    step: Node | None = None
+    transform: Node | None = None
     """The transform of each item, for macros that produce a list or map."""
 
 
@@ -136,5 +136,5 @@ class Bind(Node):
     value: Node
     body: Node
     optional: bool = False
-    flat: bool = False
+    is_flat: bool = False
     """Whether the body's result is already an optional, as in `optFlatMap`."""

@@ -17,7 +17,7 @@ from operator import is_
 
 from .types import DYN, CelType
 
-_NULLABLE = frozenset(("optional", "opaque", "object", "duration", "timestamp", "null"))
+_NULLABLE_KINDS = frozenset(("optional", "opaque", "object", "duration", "timestamp", "null"))
 """Kinds whose values may be null."""
 
 
@@ -30,12 +30,12 @@ class Bindings:
         """Previous bindings, for rolling back a failed unification."""
         self._variable_count = 0
 
-    def new(self) -> CelType:
+    def new_variable(self) -> CelType:
         """Return a fresh type variable, e.g. for the items of `[]`."""
         self._variable_count += 1
         return CelType("parameter", f"_var{self._variable_count - 1}")
 
-    def instance(self, types: Iterable[CelType]) -> list[CelType]:
+    def with_new_variables(self, types: Iterable[CelType]) -> list[CelType]:
         """Return a signature's types with a new type variable for each of its type parameters.
 
         That keeps the `A` of one call apart from the `A` of another.
@@ -45,7 +45,7 @@ class Bindings:
         def renew(type_: CelType) -> CelType:
             if type_.kind == "parameter":
                 if type_.name not in fresh:
-                    fresh[type_.name] = self.new()
+                    fresh[type_.name] = self.new_variable()
                 return fresh[type_.name]
             return (
                 _with_parameters(type_, tuple(map(renew, type_.parameters)))
@@ -55,17 +55,23 @@ class Bindings:
 
         return [renew(type_) for type_ in types]
 
-    def resolved(self, type_: CelType, *, final: bool = False) -> CelType:
-        """Substitute a type's bound parameters; unbound ones become `dyn` if `final`."""
+    def resolved(self, type_: CelType, *, unbound_as_dyn: bool = False) -> CelType:
+        """Return a type with each bound type variable replaced by its binding."""
         while type_.kind == "parameter":
             bound = self.bound.get(type_.name)
             if bound is None:
-                return DYN if final else type_
+                return DYN if unbound_as_dyn else type_
             type_ = bound
         if not type_.parameters:
             return type_
         return _with_parameters(
-            type_, tuple([self.resolved(parameter, final=final) for parameter in type_.parameters])
+            type_,
+            tuple(
+                [
+                    self.resolved(parameter, unbound_as_dyn=unbound_as_dyn)
+                    for parameter in type_.parameters
+                ]
+            ),
         )
 
     def fits(self, actual: Iterable[CelType], expected: Iterable[CelType]) -> bool:
@@ -98,9 +104,9 @@ class Bindings:
         if left.kind in ("dyn", "error") or right.kind in ("dyn", "error"):
             return True
         if left.kind == "null":
-            return right.kind in _NULLABLE
+            return right.kind in _NULLABLE_KINDS
         if right.kind == "null":
-            return left.kind in _NULLABLE
+            return left.kind in _NULLABLE_KINDS
         # Different kinds never fit. Types used as values always do: `type(1) == type("a")`.
         if left.kind != right.kind or left.kind == "type":
             return left.kind == right.kind
@@ -108,36 +114,36 @@ class Bindings:
             return False
         return all(map(self._fits, left.parameters, right.parameters))
 
-    def _try_bind(self, type_: CelType, parameter: CelType) -> tuple[bool, bool]:
-        """Bind a parameter to a type, or widen its binding. Return `(fits, was_bound_before)`."""
-        if type_ == parameter:
+    def _try_bind(self, type_: CelType, variable: CelType) -> tuple[bool, bool]:
+        """Bind a variable to a type, or widen its binding. Return `(fits, was_bound_before)`."""
+        if type_ == variable:
             return True, True
-        current = self.bound.get(parameter.name)
+        current = self.bound.get(variable.name)
         if current is None:
-            can_bind = not self._occurs(parameter, type_)
+            can_bind = not self._occurs(variable, type_)
             if can_bind:
-                self._bind(parameter.name, type_)
+                self._bind(variable.name, type_)
             return can_bind, False
         if type_ == current:
             return True, True
         if not self._fits(type_, current):
             return False, True
         general = more_general(type_, current)
-        if not self._occurs(parameter, general):
-            self._bind(parameter.name, general)
+        if not self._occurs(variable, general):
+            self._bind(variable.name, general)
         return True, True
 
-    def _occurs(self, parameter: CelType, within: CelType) -> bool:
-        """Return whether a type contains the parameter, as `list(A)` contains `A`.
+    def _occurs(self, variable: CelType, within: CelType) -> bool:
+        """Return whether a type contains the variable, as `list(A)` contains `A`.
 
-        Binding the parameter to such a type would make it infinite.
+        Binding the variable to such a type would make it infinite.
         """
         if within.kind == "parameter":
-            if within == parameter:
+            if within == variable:
                 return True
             bound = self.bound.get(within.name)
-            return bound is not None and self._occurs(parameter, bound)
-        return any(self._occurs(parameter, inner) for inner in within.parameters)
+            return bound is not None and self._occurs(variable, bound)
+        return any(self._occurs(variable, inner) for inner in within.parameters)
 
 
 def _with_parameters(type_: CelType, parameters: tuple[CelType, ...]) -> CelType:

@@ -293,8 +293,8 @@ def checked(key: str, value: str) -> str:
     is_empty_denylist = name.startswith("deny") and not text
     if name.endswith("-source-range") and not is_empty_denylist:
         source_ranges(text)
-    for name_pattern, (pattern, description) in _VALUE_FORMS.items():
-        if re.fullmatch(name_pattern, name) and not re.fullmatch(pattern, text, re.ASCII):
+    for name_pattern, (value_pattern, description) in _VALUE_FORMS.items():
+        if re.fullmatch(name_pattern, name) and not re.fullmatch(value_pattern, text, re.ASCII):
             raise ValueError(f"{text!r} must be {description}")
     return text
 

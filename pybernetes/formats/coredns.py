@@ -41,15 +41,15 @@ DNS_PORT: Final = 53
 Server = tuple[str, int]
 """The IP address and port of a DNS server."""
 
-_BUILT_IN: Final = ("errors", "loadbalance", "loop", "reload")
+_SILENTLY_IGNORED: Final = ("errors", "loadbalance", "loop", "reload")
 """The plugins that are ignored without a warning."""
-_ITSELF: Final = ("127.0.0.1", DNS_PORT)
+_COREDNS_OWN_ADDRESS: Final = ("127.0.0.1", DNS_PORT)
 """The address at which CoreDNS reaches itself in its pod. Forwarding to it is ignored."""
 _NAME: Final = re.compile(r"\.|(?=.{,254}$)(?:[a-z0-9_-]{1,63}\.)+")
 """A domain name: the root, or labels that each end in a dot, with 254 characters at most."""
 _WITH_PORT: Final = re.compile(r"(?:\[(?P<ipv6>.+)\]|(?P<ipv4>[^:]+)):(?P<port>[0-9]{1,5})")
 """An address with a port, such as `10.0.0.1:53` or `[fd00::1]:53`."""
-_GROUP: Final = re.compile(r"\{([0-9]{1,3})\}")
+_GROUP_REFERENCE: Final = re.compile(r"\{([0-9]{1,3})\}")
 """A reference to a regular expression's group, such as `{1}`."""
 
 
@@ -117,11 +117,11 @@ class _Reader:
     def __init__(self) -> None:
         self.blocks: list[tuple[str, Block]] = []
         self.warnings: list[str] = []
-        self._key = ""
+        self._current_key = ""
         self._plugin_count = 0
 
     def read(self, key: str, text: str) -> None:
-        self._key = key
+        self._current_key = key
         if key != "Corefile" and not key.endswith((".override", ".server")):
             self.warnings.append(f"data[{key}]: ignored: not Corefile, *.override or *.server")
             return
@@ -146,35 +146,35 @@ class _Reader:
         except ValueError as error:
             self._warn(server_block, str(error))
             return
-        block = Block()
-        self.blocks += ((zone, block) for zone in dict.fromkeys(zones))
+        settings = Block()
+        self.blocks += ((zone, settings) for zone in dict.fromkeys(zones))
         self._plugin_count += max(1, len(zones)) * len(server_block.block)
         if self._plugin_count > PLUGINS_MAX:
             raise ValueError(f"the ConfigMap must have at most {PLUGINS_MAX} plugins")
         for plugin in server_block.block:
             try:
-                self._read_plugin(plugin, block)
+                self._read_plugin(plugin, settings)
             except regexps.RegexpError as error:
                 # Stop at the first, because every pattern that is too large takes long to compile.
                 raise ValueError(f"line {plugin.line}: {error}") from error
             except ValueError as error:
                 self._warn(plugin, str(error))
 
-    def _read_plugin(self, plugin: Directive, block: Block) -> None:
+    def _read_plugin(self, plugin: Directive, settings: Block) -> None:
         match plugin.words:
             case ["rewrite", *words]:
                 # The arguments may continue between braces, on further lines.
                 words += (word for option in plugin.block for word in option.words)
-                block.rewrites.append(_parse_rewrite(words))
+                settings.rewrites.append(_parse_rewrite(words))
                 # `answer value` would rewrite the records of a response. The rest of the rule still
                 # applies.
                 if "answer" in words and "value" in words[words.index("answer") :]:
                     self._warn(plugin._replace(words=["answer value"]), "it is not supported")
             case ["hosts", *words]:
-                self._read_hosts(plugin, words, block)
+                self._read_hosts(plugin, words, settings)
             case ["forward", *words]:
                 self._warn_of_options(plugin)
-                block.forwards |= _parse_forward(words)
+                settings.forwards |= _parse_forward(words)
             case ["kubernetes", *zones]:
                 # The cluster's names are always served, so this plugin is only checked. The .arpa
                 # zones are for reverse lookups.
@@ -182,7 +182,7 @@ class _Reader:
                 if len(domains) > 1:
                     raise ValueError("the cluster has one domain; use `rewrite name suffix`")
                 self._warn_of_options(plugin, "pods insecure", "fallthrough in-addr.arpa ip6.arpa")
-            case [name, *_] if name not in _BUILT_IN and not _is_custom_import(plugin):
+            case [name, *_] if name not in _SILENTLY_IGNORED and not _is_custom_import(plugin):
                 raise ValueError("cluster DNS supports only rewrite, hosts and forward")
 
     def _warn_of_options(self, plugin: Directive, *always_on: str) -> None:
@@ -191,27 +191,27 @@ class _Reader:
             if " ".join(option.words) not in always_on:
                 self._warn(option, f"this option of {plugin.words[0]} is not supported")
 
-    def _read_hosts(self, plugin: Directive, words: list[str], block: Block) -> None:
-        """Add the entries of a `hosts` plugin to `block`.
+    def _read_hosts(self, plugin: Directive, words: list[str], settings: Block) -> None:
+        """Add the entries of a `hosts` plugin to `settings`.
 
         Each line is `ADDRESS NAME...` or an option.
         """
         if words:
             self._warn(plugin._replace(words=[" ".join(words)]), "hosts takes no file or zones")
         for entry in plugin.block:
-            first_word, *hosts = entry.words
+            first_word, *host_names = entry.words
             try:
                 if first_word in ("ttl", "fallthrough_unsupported"):
                     raise ValueError("this option of hosts is not supported")
                 is_ignored_option = first_word in ("fallthrough", "no_reverse", "reload")
                 if not is_ignored_option:
                     address = str(ipaddress.ip_address(first_word))
-                    if not hosts:
+                    if not host_names:
                         raise ValueError("expected `ADDRESS NAME...`")
                     # Parse all names first, so that a bad one rejects the whole line.
-                    names = [_parse_name(host) for host in hosts]
+                    names = [_parse_name(host) for host in host_names]
                     for name in names:
-                        block.hosts.setdefault(name, []).append(address)
+                        settings.hosts.setdefault(name, []).append(address)
             except ValueError as error:
                 self._warn(entry, str(error))
 
@@ -221,7 +221,7 @@ class _Reader:
         To quote another part of the line, callers pass a copy with other `words`.
         """
         text = f"line {directive.line}: {directive.words[0]!r} is ignored: {reason}"
-        self.warnings.append(f"data[{self._key}]: {text[:WARNING_CHARACTERS_MAX]}")
+        self.warnings.append(f"data[{self._current_key}]: {text[:WARNING_CHARACTERS_MAX]}")
 
 
 def _is_custom_import(directive: Directive) -> bool:
@@ -257,7 +257,7 @@ def _parse_forward(words: list[str]) -> dict[str, tuple[Server, ...]]:
     if targets == ["/etc/resolv.conf"]:
         return {_parse_name(domain): ()}
     servers = tuple(parse_server(target.removeprefix("dns://")) for target in targets)
-    return {} if _ITSELF in servers else {_parse_name(domain): servers}
+    return {} if _COREDNS_OWN_ADDRESS in servers else {_parse_name(domain): servers}
 
 
 def _parse_rewrite(words: list[str]) -> Rewrite:
@@ -265,8 +265,9 @@ def _parse_rewrite(words: list[str]) -> Rewrite:
 
     `answer name` needs no handling: our answers always carry the name of the question.
     """
-    is_last = words[:1] != ["continue"]
-    if words[:1] in (["stop"], ["continue"]):
+    first_word = words[0] if words else None
+    is_last = first_word != "continue"
+    if first_word in ("stop", "continue"):
         words = words[1:]
     match words:
         case ["name", old, new]:
@@ -299,13 +300,14 @@ def _regex_renamer(pattern: str, template: str) -> Callable[[str], str | None]:
     regexp = regexps.compile(pattern)
     if not regexps.fits(pattern, REGEXP_BYTES_MAX):
         raise regexps.RegexpError("the regular expression is too large")
-    _parse_name(_GROUP.sub("x", template))  # raises unless the template gives a domain name
-    if any(int(number) > regexp.groups for number in _GROUP.findall(template)):
+    # This raises unless the template gives a domain name.
+    _parse_name(_GROUP_REFERENCE.sub("x", template))
+    if any(int(number) > regexp.groups for number in _GROUP_REFERENCE.findall(template)):
         raise ValueError(f"{template!r} refers to a group that the regular expression lacks")
 
     def rename(name: str) -> str | None:
         if (match := regexp.search(name)) is None:
             return None
-        return _GROUP.sub(lambda group: match.group(int(group[1])) or "", template)
+        return _GROUP_REFERENCE.sub(lambda group: match.group(int(group[1])) or "", template)
 
     return rename

@@ -22,13 +22,13 @@ def _numbered(names: str, first: int) -> dict[str, int]:
 
 
 _MONTHS: Final = _numbered("jan feb mar apr may jun jul aug sep oct nov dec", 1)
-_DAYS: Final = _numbered("sun mon tue wed thu fri sat", 0)
+_WEEKDAYS: Final = _numbered("sun mon tue wed thu fri sat", 0)
 _BOUNDS: Final = (
     _Bounds(0, 59),  # minute
     _Bounds(0, 23),  # hour
     _Bounds(1, 31),  # day of the month
     _Bounds(1, 12, _MONTHS),
-    _Bounds(0, 6, _DAYS),
+    _Bounds(0, 6, _WEEKDAYS),
 )
 _DESCRIPTORS: Final = {
     "@yearly": "0 0 1 1 *",
@@ -70,7 +70,7 @@ def parse(text: str) -> Schedule:
         raise ValueError("empty spec string")
     if text.startswith("@"):
         if text.startswith(_EVERY):
-            return _every(text)
+            return _parse_every(text)
         if text not in _DESCRIPTORS:
             raise ValueError(f"unrecognized descriptor: {text}")
         text = _DESCRIPTORS[text]
@@ -79,55 +79,55 @@ def parse(text: str) -> Schedule:
         fields_text = " ".join(parts)
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{fields_text}]")
     minutes, hours, days, months, weekdays = (
-        _values(part, bounds) for part, bounds in zip(parts, _BOUNDS, strict=True)
+        _parse_field(part, bounds) for part, bounds in zip(parts, _BOUNDS, strict=True)
     )
     _, _, days_text, _, weekdays_text = parts
-    is_any_day = _has_star(days_text) or _has_star(weekdays_text)
+    is_any_day = _allows_everything(days_text) or _allows_everything(weekdays_text)
     return Schedule(minutes, hours, days, months, weekdays, is_any_day)
 
 
-def _has_star(part: str) -> bool:
+def _allows_everything(part: str) -> bool:
     """Whether a field allows everything; `*/2` does not."""
     for choice in part.split(","):
-        ends, _, step = choice.partition("/")
-        if ends.split("-")[0] in ("*", "?") and int(step or 1) == 1:
+        range_text, _, step = choice.partition("/")
+        if range_text.split("-")[0] in ("*", "?") and int(step or 1) == 1:
             return True
     return False
 
 
-def _every(text: str) -> Schedule:
+def _parse_every(text: str) -> Schedule:
     try:
         return Schedule(every_ns=durations.parse(text.removeprefix(_EVERY)))
     except ValueError as error:
         raise ValueError(f"failed to parse duration {text}: {error}") from None
 
 
-def _values(part: str, bounds: _Bounds) -> frozenset[int]:
+def _parse_field(part: str, bounds: _Bounds) -> frozenset[int]:
     """Expand a field: a comma-separated list of ranges with optional steps."""
     numbers: set[int] = set()
     for choice in part.split(","):
         if choice:
-            numbers.update(_range(choice, bounds))
+            numbers.update(_parse_range(choice, bounds))
     return frozenset(numbers)
 
 
-def _range(text: str, bounds: _Bounds) -> range:
+def _parse_range(text: str, bounds: _Bounds) -> range:
     """Parse `*`, `N` or `N-M`, each with an optional `/STEP`. `N/STEP` runs to the maximum."""
-    ends, *steps = text.split("/")
-    first, *upper_ends = ends.split("-")
+    range_text, *steps = text.split("/")
+    first, *upper_ends = range_text.split("-")
     if first in ("*", "?"):
         start = bounds.low
         end = bounds.high
     else:
-        start = _number_or_name(first, bounds)
+        start = _parse_number_or_name(first, bounds)
         if len(upper_ends) > 1:
             raise ValueError(f"too many hyphens: {text}")
-        end = _number_or_name(upper_ends[0], bounds) if upper_ends else start
+        end = _parse_number_or_name(upper_ends[0], bounds) if upper_ends else start
     step = 1
     if steps:
         if len(steps) > 1:
             raise ValueError(f"too many slashes: {text}")
-        step = _number(steps[0])
+        step = _parse_number(steps[0])
         if not upper_ends:
             end = bounds.high
     _check_range(text, start, end, step, bounds)
@@ -145,12 +145,12 @@ def _check_range(text: str, start: int, end: int, step: int, bounds: _Bounds) ->
         raise ValueError(f"step of range should be a positive number: {text}")
 
 
-def _number_or_name(text: str, bounds: _Bounds) -> int:
+def _parse_number_or_name(text: str, bounds: _Bounds) -> int:
     named_value = bounds.names.get(text.lower())
-    return _number(text) if named_value is None else named_value
+    return _parse_number(text) if named_value is None else named_value
 
 
-def _number(text: str) -> int:
+def _parse_number(text: str) -> int:
     digits = text[1:] if text[:1] in ("+", "-") else text
     if not digits.isascii() or not digits.isdigit():
         raise ValueError(

@@ -22,7 +22,7 @@ def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "
     encoding/json. `path` is the value's position, for error messages.
     """
 
-    def inner(item: Any, item_shape: Any, name: str = "") -> Any:
+    def unmarshal_item(item: Any, item_shape: Any, name: str = "") -> Any:
         item_path = f"{path}.{name}" if name else path
         return unmarshal(item, item_shape, folds_case=folds_case, path=item_path)
 
@@ -37,19 +37,19 @@ def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "
         where = f"struct field {path}" if path else "value"
         raise ValueError(f"json: cannot unmarshal {go_type(value)} into Go {where}")
     if isinstance(value, list):
-        return [inner(item, shape[0]) for item in value]
+        return [unmarshal_item(item, shape[0]) for item in value]
     if not isinstance(value, dict):
         return value
     if str in shape:  # a map; any other dictionary describes a struct
-        return {key: inner(item, shape[str]) for key, item in value.items()}
+        return {key: unmarshal_item(item, shape[str]) for key, item in value.items()}
     fold = str.lower if folds_case else str  # `str` leaves a name unchanged
-    names = {fold(name): name for name in shape}
+    fields_by_folded_name = {fold(name): name for name in shape}
     struct = {}
     for key, item in value.items():
         if item is None:
             continue
-        if name := names.get(fold(key)):
-            struct[name] = inner(item, shape[name], name)
+        if name := fields_by_folded_name.get(fold(key)):
+            struct[name] = unmarshal_item(item, shape[name], name)
     return struct
 
 

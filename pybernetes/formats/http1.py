@@ -77,16 +77,16 @@ def _end_of_blank_line(tail: bytes, data: bytes, start: int) -> int:
     return len(data) if position < 0 else position + _BLANK_LINE_BYTES
 
 
-class _Chunks:
+class _ChunkDecoder:
     """Decodes one chunked body."""
 
-    def __init__(self, framing_bytes_max: int) -> None:
+    def __init__(self, excess_framing_bytes_max: int) -> None:
         self.is_complete = False
-        self._framing_bytes_max = framing_bytes_max
+        self._excess_framing_bytes_max = excess_framing_bytes_max
         self.trailers: Fields = []
         self._pieces: list[bytes] = []
         self._tail = b""
-        self._framing_bytes = 0
+        self._excess_framing_bytes = 0
         self.on_body = self._pieces.append
         self._parser: Any = httptools.HttpRequestParser(self)
         # llhttp reads chunks only after a head that announces them.
@@ -110,8 +110,11 @@ class _Chunks:
             # extensions reach the limit, while a long body in tiny chunks does not.
             body_bytes = sum(map(len, self._pieces[pieces_before:]))
             allowed = body_bytes * (1 + FRAMING_PER_BYTE_MAX)
-            self._framing_bytes = max(0, self._framing_bytes + len(portion) - allowed)
-            if self._framing_bytes > self._framing_bytes_max or len(self.trailers) > HEADERS_MAX:
+            self._excess_framing_bytes = max(0, self._excess_framing_bytes + len(portion) - allowed)
+            if (
+                self._excess_framing_bytes > self._excess_framing_bytes_max
+                or len(self.trailers) > HEADERS_MAX
+            ):
                 raise HttpError(400, "chunk extensions or trailers are too large")
         body = b"".join(self._pieces)
         self._pieces.clear()
@@ -157,13 +160,13 @@ class Reader:
         self._consumed_names = consumed_names
         self._head_bytes_max = head_bytes_max
         self._headers_max = headers_max
-        self._has_head = False
+        self._is_head_parsed = False
         self._tail = b""  # the last bytes parsed, in which the head's blank line may have begun
         # The headers of the head that is being parsed.
-        self._headers: Fields = []
-        self._consumed: dict[bytes, bytes] = {}
+        self._next_headers: Fields = []
+        self._next_consumed: dict[bytes, bytes] = {}
         self._body_bytes_left = 0
-        self._chunks: _Chunks | None = None
+        self._chunk_decoder: _ChunkDecoder | None = None
 
     def end_to_end(self) -> Fields:
         """Return `headers` without those that Connection names, which a proxy must not forward."""
@@ -174,23 +177,23 @@ class Reader:
     def read_body(self) -> bytes:
         """Return the body bytes that have arrived. Raises HttpError."""
         data = self.pending
-        chunks = self._chunks
-        if chunks is not None:
-            data, self.pending = chunks.decode(data)
-            if chunks.is_complete:
+        decoder = self._chunk_decoder
+        if decoder is not None:
+            data, self.pending = decoder.decode(data)
+            if decoder.is_complete:
                 self.is_complete = True
-                self._chunks = None
-                self.trailers = chunks.trailers
+                self._chunk_decoder = None
+                self.trailers = decoder.trailers
             return data
-        left = self._body_bytes_left
-        if len(data) < left:
-            self._body_bytes_left = left - len(data)
+        bytes_left = self._body_bytes_left
+        if len(data) < bytes_left:
+            self._body_bytes_left = bytes_left - len(data)
             self.pending = b""
             return data
         self._body_bytes_left = 0
         self.is_complete = True
-        self.pending = data[left:]
-        return data[:left]
+        self.pending = data[bytes_left:]
+        return data[:bytes_left]
 
     def _parse_head(self) -> bool:
         """Feed `pending` to llhttp; return whether that completed a head. Raises HttpError."""
@@ -206,23 +209,23 @@ class Reader:
             try:
                 self._parser.feed_data(data)
             except httptools.HttpParserUpgrade:
-                self._has_head = True
+                self._is_head_parsed = True
             except httptools.HttpParserError as error:
                 raise HttpError(400, f"malformed HTTP message: {error}") from None
-            if self._has_head:
-                self._has_head = False
+            if self._is_head_parsed:
+                self._is_head_parsed = False
                 self.head_bytes = 0
                 self._tail = b""
                 return True
             self._tail = (self._tail + data[-_TAIL_BYTES:])[-_TAIL_BYTES:]
         return False
 
-    def _take_headers(self) -> bool:
+    def _publish_head(self) -> bool:
         """Set the attributes of a head; return whether its body is chunked. Raises HttpError."""
-        self.headers = self._headers
-        self._headers = []
-        self.consumed = consumed = self._consumed
-        self._consumed = {}
+        self.headers = self._next_headers
+        self._next_headers = []
+        self.consumed = consumed = self._next_consumed
+        self._next_consumed = {}
         self.trailers = []
         if len(self.headers) > self._headers_max:
             raise HttpError(431, "too many headers")
@@ -256,17 +259,17 @@ class Reader:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Take a header from llhttp."""
-        lower = name.lower()
-        if lower not in self._consumed_names:
-            self._headers.append((name, value))
-        elif lower in self._consumed:
-            self._consumed[lower] += b"," + value
+        lower_name = name.lower()
+        if lower_name not in self._consumed_names:
+            self._next_headers.append((name, value))
+        elif lower_name in self._next_consumed:
+            self._next_consumed[lower_name] += b"," + value
         else:
-            self._consumed[lower] = value
+            self._next_consumed[lower_name] = value
 
     def on_headers_complete(self) -> None:
         """Note the end of a head."""
-        self._has_head = True
+        self._is_head_parsed = True
 
 
 class RequestReader(Reader):
@@ -276,9 +279,9 @@ class RequestReader(Reader):
 
     method = b""
     target = b""
-    _target = b""
+    _next_target = b""
     """The target so far of the head that is being parsed."""
-    _method = b""
+    _replaced_method = b""
     """The current request's method, if llhttp was given GET in its place."""
     _incomplete_method = b""
     """The start of a request whose method has not fully arrived; held back from llhttp."""
@@ -296,17 +299,17 @@ class RequestReader(Reader):
             return False
         if not self._parse_head():
             return False
-        self.target = self._target
-        self._target = b""
-        self.method = self._method or self._parser.get_method()
-        self._method = b""
-        is_chunked = self._take_headers()
+        self.target = self._next_target
+        self._next_target = b""
+        self.method = self._replaced_method or self._parser.get_method()
+        self._replaced_method = b""
+        is_chunked = self._publish_head()
         if is_chunked:
-            self._chunks = _Chunks(self._head_bytes_max)
+            self._chunk_decoder = _ChunkDecoder(self._head_bytes_max)
         if b"host" not in self.consumed and not self.is_http_10:
             raise HttpError(400, "missing Host header")
         self._body_bytes_left = self.length or 0
-        self.is_complete = not self._body_bytes_left and self._chunks is None
+        self.is_complete = not self._body_bytes_left and self._chunk_decoder is None
         if not self.is_complete or not self.keeps_alive or b"upgrade" in self.consumed:
             # llhttp expects a body, a close or another protocol next, and not a head.
             self._parser = None
@@ -330,7 +333,7 @@ class RequestReader(Reader):
             return False
         method = match[1]
         if method and method not in _SPECIAL_METHODS:
-            self._method = method
+            self._replaced_method = method
             data = b"GET" + data[match.end() :]
         self._incomplete_method = b""
         self.pending = data
@@ -339,7 +342,7 @@ class RequestReader(Reader):
 
     def on_url(self, chunk: bytes) -> None:
         """Take a piece of the request target from llhttp."""
-        self._target += chunk
+        self._next_target += chunk
 
 
 class ResponseReader(Reader):
@@ -363,14 +366,14 @@ class ResponseReader(Reader):
         status: int = self._parser.get_status_code()
         if status < 100:
             raise HttpError(400, "malformed status code")
-        is_chunked = self._take_headers()
+        is_chunked = self._publish_head()
         self._parser = None  # this parser never sees the body, so the next head needs a new one
         if status < 200 or status in BODILESS or method == b"HEAD":
             return status
         if self.length is not None:
             self._body_bytes_left = self.length
         elif is_chunked:
-            self._chunks = _Chunks(self._head_bytes_max)
+            self._chunk_decoder = _ChunkDecoder(self._head_bytes_max)
         else:
             self._body_bytes_left = _UNTIL_CLOSED
             self.keeps_alive = False

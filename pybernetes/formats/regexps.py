@@ -19,7 +19,7 @@ from pybernetes.primitives.memo import memoized
 from . import pyre2
 from .pyre2 import Re2Error
 
-_PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
+_PROGRAM_SIZES_TO_TRY: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
 """The memory limits that `_program_bytes` tries in turn. The last one is RE2's own limit."""
 
 _ESCAPE: Final = re.compile(
@@ -46,9 +46,9 @@ _CLASS: Final = (
     r"(?P<closed>\])?"
 )
 """A character class, whose closing bracket may be missing."""
-_GROUP: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
+_SPECIAL_GROUP_START: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
 """The start of a named group or of a look-behind."""
-_TOKEN: Final = re.compile(f"{_ESCAPE.pattern}|{_CLASS}|{_GROUP}", re.DOTALL)
+_TOKEN: Final = re.compile(f"{_ESCAPE.pattern}|{_CLASS}|{_SPECIAL_GROUP_START}", re.DOTALL)
 """The syntax that Go and pyre2 do not treat alike."""
 _GO_MESSAGES: Final = {
     "bad repetition operator": "invalid nested repetition operator",
@@ -81,17 +81,17 @@ class Regexp(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _CompileError:
+class _Rejection:
     """A rejection as a value, so that it is cached too."""
 
-    why: str
+    message: str
 
 
 def compile(pattern: str) -> Regexp:
     """Return a compiled pattern. Raises RegexpError."""
     compiled = _compile_cached(pattern)
-    if isinstance(compiled, _CompileError):
-        raise RegexpError(compiled.why)
+    if isinstance(compiled, _Rejection):
+        raise RegexpError(compiled.message)
     return compiled
 
 
@@ -115,22 +115,22 @@ def fits(pattern: str, bytes_max: int) -> bool:
     return True
 
 
-def _compile(pattern: str) -> Regexp | _CompileError:
+def _compile(pattern: str) -> Regexp | _Rejection:
     try:
         translated = _TOKEN.sub(_translate_token, pattern)
     except RegexpError as error:
-        return _CompileError(str(error))
+        return _Rejection(str(error))
     try:
         compiled: Regexp = pyre2.compile(translated)
         return compiled
     except Re2Error as error:
-        return _CompileError(_go_message(str(error), pattern))
+        return _Rejection(_reword_re2_error(str(error), pattern))
 
 
 def _program_bytes(pattern: str) -> int:
     """Estimate a compiled pattern's memory, which the binding does not report."""
     with suppress(RegexpError):
-        for size in _PROGRAM_BYTES:
+        for size in _PROGRAM_SIZES_TO_TRY:
             if fits(pattern, size):
                 return size
     return 0  # invalid
@@ -144,13 +144,13 @@ def _translate_token(token: re.Match[str]) -> str:
     """Rewrite one token from Go's syntax to pyre2's. Raises RegexpError if Go rejects it."""
     if token["class"]:
         if not token["closed"]:
-            raise RegexpError(_message("missing closing ]", token[0]))
+            raise RegexpError(_format_error("missing closing ]", token[0]))
         return _ESCAPE.sub(_translate_escape_in_class, token[0])
     if token["behind"]:
-        raise RegexpError(_message("invalid or unsupported Perl syntax", "(?<"))
+        raise RegexpError(_format_error("invalid or unsupported Perl syntax", "(?<"))
     if name := token["name"]:
         if not name.isascii():
-            raise RegexpError(_message("invalid named capture", token[0]))
+            raise RegexpError(_format_error("invalid named capture", token[0]))
         return f"(?P<{name}>"
     return _translate_escape(token)
 
@@ -163,33 +163,33 @@ def _translate_escape_in_class(match: re.Match[str]) -> str:
 
 def _translate_escape(match: re.Match[str]) -> str:
     if match["refused"]:
-        raise RegexpError(_message("invalid escape sequence", match[0]))
+        raise RegexpError(_format_error("invalid escape sequence", match[0]))
     if match["end"] is not None:
-        raise RegexpError(_message("trailing backslash at end of expression", ""))
+        raise RegexpError(_format_error("trailing backslash at end of expression", ""))
     if match["hex"]:
         code = int(match["hex"], 16)
         if code > 0x10FFFF:
-            raise RegexpError(_message("invalid escape sequence", match[0]))
-        return _literal(code)
+            raise RegexpError(_format_error("invalid escape sequence", match[0]))
+        return _literal_pattern(code)
     if match["octal"]:
-        return _literal(int(match["octal"], 8))
+        return _literal_pattern(int(match["octal"], 8))
     if match["quoted"] is not None:
         return re.escape(match["quoted"])
     return match[0]
 
 
-def _literal(code: int) -> str:
+def _literal_pattern(code: int) -> str:
     """Return a pattern for one character. A bare digit or letter could become syntax."""
     character = chr(code)
     return rf"\x{code:02x}" if character.isascii() else character
 
 
-def _go_message(message: str, pattern: str) -> str:
+def _reword_re2_error(message: str, pattern: str) -> str:
     reason, _, fragment = message.partition(": ")
     if reason in ("missing )", "unexpected )"):  # pyre2 reports the first for both
         reason = "unexpected )" if _closes_no_group(pattern) else "missing closing )"
-        return _message(reason, pattern)
-    return _message(_GO_MESSAGES.get(reason, reason), fragment or pattern)
+        return _format_error(reason, pattern)
+    return _format_error(_GO_MESSAGES.get(reason, reason), fragment or pattern)
 
 
 def _closes_no_group(pattern: str) -> bool:
@@ -200,5 +200,5 @@ def _closes_no_group(pattern: str) -> bool:
     return any(depth < 0 for depth in accumulate(steps))
 
 
-def _message(reason: str, fragment: str) -> str:
+def _format_error(reason: str, fragment: str) -> str:
     return f"error parsing regexp: {reason}: `{fragment}`"

@@ -36,15 +36,15 @@ _ENCODINGS: Final = {
 }
 
 # Object identifiers (OIDs), in DER.
-_COMMON_NAME: Final = bytes.fromhex("550403")
-_ORGANIZATION: Final = bytes.fromhex("55040a")
-_USER_ID: Final = bytes.fromhex("2b0601040183c25302")
+_COMMON_NAME_OID: Final = bytes.fromhex("550403")
+_ORGANIZATION_OID: Final = bytes.fromhex("55040a")
+_USER_ID_OID: Final = bytes.fromhex("2b0601040183c25302")
 """The OID of Kubernetes' user UID attribute, 1.3.6.1.4.1.57683.2."""
-_ALTERNATIVE_NAME: Final = bytes.fromhex("551d11")
+_ALTERNATIVE_NAME_OID: Final = bytes.fromhex("551d11")
 
 # The tags of alternative names.
-_TEXTS: Final = (0x81, 0x82, 0x86)  # an e-mail address, a host, a URI
-_IP_ADDRESS: Final = 0x87
+_TEXT_NAME_TAGS: Final = (0x81, 0x82, 0x86)  # an e-mail address, a host, a URI
+_IP_ADDRESS_TAG: Final = 0x87
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Names:
 
 
 @dataclass(frozen=True, slots=True)
-class _Value:
+class _DerValue:
     """A DER value: its tag and the bounds of its content."""
 
     data: bytes
@@ -77,7 +77,7 @@ class _Value:
     def content(self) -> bytes:
         return self.data[self.start : self.end]
 
-    def parts(self) -> Iterator["_Value"]:
+    def children(self) -> Iterator["_DerValue"]:
         """Yield the values nested in this one. Raises ValueError."""
         offset = self.start
         while offset < self.end:
@@ -89,20 +89,24 @@ class _Value:
 @memoized
 def names_of(certificate: bytes) -> Names:
     """Return the names in a certificate (DER). Raises ValueError if it is malformed."""
-    fields = _tbs_fields(certificate)
-    _expect(_next(fields, "validity"), _SEQUENCE, "validity")
-    subject = _expect(_next(fields, "subject"), _SEQUENCE, "subject")
-    names_by_oid: dict[bytes, list[str]] = {_COMMON_NAME: [], _ORGANIZATION: [], _USER_ID: []}
-    for kind, value in _attributes(subject):
-        if kind in names_by_oid:
-            names_by_oid[kind].append(_text(value))
+    fields = _fields_from_validity(certificate)
+    _require_tag(_take(fields, "validity"), _SEQUENCE, "validity")
+    subject = _require_tag(_take(fields, "subject"), _SEQUENCE, "subject")
+    names_by_oid: dict[bytes, list[str]] = {
+        _COMMON_NAME_OID: [],
+        _ORGANIZATION_OID: [],
+        _USER_ID_OID: [],
+    }
+    for oid, value in _attributes(subject):
+        if oid in names_by_oid:
+            names_by_oid[oid].append(_decode_string(value))
     extensions = next((field for field in fields if field.tag == _EXTENSIONS), None)
     alternatives = () if extensions is None else tuple(_alternatives(extensions))
     return Names(
-        common_names=tuple(names_by_oid[_COMMON_NAME]),
-        organizations=tuple(names_by_oid[_ORGANIZATION]),
+        common_names=tuple(names_by_oid[_COMMON_NAME_OID]),
+        organizations=tuple(names_by_oid[_ORGANIZATION_OID]),
         alternatives=alternatives,
-        user_ids=tuple(names_by_oid[_USER_ID]),
+        user_ids=tuple(names_by_oid[_USER_ID_OID]),
     )
 
 
@@ -114,13 +118,15 @@ def end_of(certificate: bytes) -> datetime:
 
 def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
     """Return a certificate's (DER) notBefore and notAfter times. Raises ValueError."""
-    validity = _expect(_next(_tbs_fields(certificate), "validity"), _SEQUENCE, "validity")
-    times = validity.parts()
-    begin = _parse_time(_next(times, "notBefore"), "begins")
-    return begin, _parse_time(_next(times, "notAfter"), "ends")
+    validity = _require_tag(
+        _take(_fields_from_validity(certificate), "validity"), _SEQUENCE, "validity"
+    )
+    times = validity.children()
+    begin = _parse_time(_take(times, "notBefore"), "begins")
+    return begin, _parse_time(_take(times, "notAfter"), "ends")
 
 
-def _parse_time(value: _Value, verb: str) -> datetime:
+def _parse_time(value: _DerValue, verb: str) -> datetime:
     """Parse a UTCTime or GeneralizedTime. `verb` is "begins" or "ends", for the error message."""
     text = _decode(value.content, "ascii")
     if value.tag == _UTC_TIME:  # two digits of a year from 1950 to 2049
@@ -131,47 +137,53 @@ def _parse_time(value: _Value, verb: str) -> datetime:
     raise ValueError(f"malformed certificate: it {verb} at {text!r}")
 
 
-def _tbs_fields(certificate: bytes) -> Iterator[_Value]:
+def _fields_from_validity(certificate: bytes) -> Iterator[_DerValue]:
     """Return the fields of the signed part (the TBSCertificate), from the validity on."""
-    outer_sequence = _expect(
+    outer_sequence = _require_tag(
         _parse_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate"
     )
-    signed = _expect(_next(outer_sequence.parts(), "signed part"), _SEQUENCE, "signed part")
-    fields = signed.parts()
-    if _next(fields, "serial number").tag == _VERSION:  # an optional version comes first
-        _next(fields, "serial number")
+    signed = _require_tag(_take(outer_sequence.children(), "signed part"), _SEQUENCE, "signed part")
+    fields = signed.children()
+    if _take(fields, "serial number").tag == _VERSION:  # an optional version comes first
+        _take(fields, "serial number")
     for field_name in ("signature algorithm", "issuer"):
-        _expect(_next(fields, field_name), _SEQUENCE, field_name)
+        _require_tag(_take(fields, field_name), _SEQUENCE, field_name)
     return fields
 
 
-def _attributes(name: _Value) -> Iterator[tuple[bytes, _Value]]:
+def _attributes(name: _DerValue) -> Iterator[tuple[bytes, _DerValue]]:
     """Yield the type OID and the value of each attribute of a distinguished name."""
-    for relative in name.parts():
-        for attribute in _expect(relative, _SET, "relative name").parts():
-            pair = _expect(attribute, _SEQUENCE, "attribute").parts()
-            kind = _expect(_next(pair, "attribute's type"), _OBJECT_IDENTIFIER, "attribute's type")
-            yield kind.content, _next(pair, "attribute's value")
+    for relative_name in name.children():
+        for attribute in _require_tag(relative_name, _SET, "relative name").children():
+            pair = _require_tag(attribute, _SEQUENCE, "attribute").children()
+            oid = _require_tag(
+                _take(pair, "attribute's type"), _OBJECT_IDENTIFIER, "attribute's type"
+            )
+            yield oid.content, _take(pair, "attribute's value")
 
 
-def _alternatives(extensions: _Value) -> Iterator[str]:
+def _alternatives(extensions: _DerValue) -> Iterator[str]:
     """Yield the alternative names of the subject."""
-    extension_list = _expect(_next(extensions.parts(), "extensions"), _SEQUENCE, "extensions")
-    for extension in extension_list.parts():
+    extension_list = _require_tag(
+        _take(extensions.children(), "extensions"), _SEQUENCE, "extensions"
+    )
+    for extension in extension_list.children():
         # An extension is its OID, an optional "critical" flag, and its value.
-        fields = list(_expect(extension, _SEQUENCE, "extension").parts())
-        if not fields or fields[0].content != _ALTERNATIVE_NAME:
+        fields = list(_require_tag(extension, _SEQUENCE, "extension").children())
+        if not fields or fields[0].content != _ALTERNATIVE_NAME_OID:
             continue
-        value = _expect(fields[-1], _OCTET_STRING, "value of an extension")
-        names = _expect(_next(value.parts(), "alternative name"), _SEQUENCE, "alternative names")
-        for name in names.parts():
-            if name.tag in _TEXTS:
+        value = _require_tag(fields[-1], _OCTET_STRING, "value of an extension")
+        names = _require_tag(
+            _take(value.children(), "alternative name"), _SEQUENCE, "alternative names"
+        )
+        for name in names.children():
+            if name.tag in _TEXT_NAME_TAGS:
                 yield _decode(name.content, "ascii")
-            elif name.tag == _IP_ADDRESS:
+            elif name.tag == _IP_ADDRESS_TAG:
                 yield _address(name.content)
 
 
-def _text(value: _Value) -> str:
+def _decode_string(value: _DerValue) -> str:
     """Return a string of any of X.509's types. Raises ValueError."""
     encoding = _ENCODINGS.get(value.tag)
     if encoding is None:
@@ -192,14 +204,14 @@ def _address(packed: bytes) -> str:
     return str(ipaddress.ip_address(packed))
 
 
-def _next(values: Iterator[_Value], field_name: str) -> _Value:
+def _take(values: Iterator[_DerValue], field_name: str) -> _DerValue:
     element = next(values, None)
     if element is None:
         raise ValueError(f"malformed certificate: no {field_name}")
     return element
 
 
-def _expect(value: _Value, tag: int, field_name: str) -> _Value:
+def _require_tag(value: _DerValue, tag: int, field_name: str) -> _DerValue:
     if value.tag != tag:
         raise ValueError(
             f"malformed certificate: the {field_name} has type 0x{value.tag:02x}, not 0x{tag:02x}"
@@ -207,7 +219,7 @@ def _expect(value: _Value, tag: int, field_name: str) -> _Value:
     return value
 
 
-def _parse_value(data: bytes, offset: int, end: int) -> _Value:
+def _parse_value(data: bytes, offset: int, end: int) -> _DerValue:
     """Parse the DER value at `offset`, which must not extend past `end`. Raises ValueError."""
     if offset + 2 > end:
         raise ValueError(f"malformed certificate: truncated at byte {end}")
@@ -215,13 +227,13 @@ def _parse_value(data: bytes, offset: int, end: int) -> _Value:
     length = data[offset + 1]
     start = offset + 2
     if length & 0x80:  # the long form: the other bits count the bytes of the length
-        count = length & 0x7F
-        if not 0 < count <= _LENGTH_BYTES_MAX or start + count > end:
+        length_bytes = length & 0x7F
+        if not 0 < length_bytes <= _LENGTH_BYTES_MAX or start + length_bytes > end:
             raise ValueError(f"malformed certificate: invalid length at byte {offset + 1}")
-        length = int.from_bytes(data[start : start + count], "big")
-        start = start + count
+        length = int.from_bytes(data[start : start + length_bytes], "big")
+        start = start + length_bytes
     if start + length > end:
         raise ValueError(
             f"malformed certificate: the value at byte {offset} is longer than the rest"
         )
-    return _Value(data, tag, start, start + length)
+    return _DerValue(data, tag, start, start + length)

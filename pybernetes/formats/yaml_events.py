@@ -33,9 +33,9 @@ _INT_MIN: Final = -(1 << 63)
 _INT_MAX: Final = (1 << 64) - 1
 _EVENTS_MAX: Final = 2 * NODES_MAX + 4
 """At most two events per node, plus the stream and document events."""
-_STARTS: Final = (yaml.SequenceStartEvent, yaml.MappingStartEvent)
-_VALUES: Final = (*_STARTS, yaml.ScalarEvent, yaml.AliasEvent)
-_ENDS: Final = (yaml.SequenceEndEvent, yaml.MappingEndEvent)
+_START_EVENTS: Final = (yaml.SequenceStartEvent, yaml.MappingStartEvent)
+_NODE_EVENTS: Final = (*_START_EVENTS, yaml.ScalarEvent, yaml.AliasEvent)
+_END_EVENTS: Final = (yaml.SequenceEndEvent, yaml.MappingEndEvent)
 
 
 class _Loader(yaml.CSafeLoader):
@@ -84,16 +84,18 @@ _Dumper.yaml_implicit_resolvers = {
     for first, resolvers in yaml.CSafeDumper.yaml_implicit_resolvers.items()
 }
 
-_PATTERNS: Final = {
+_PATTERNS_BY_TAG: Final = {
     tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
 """By tag, the pattern that the text of a scalar must match."""
-_CONSTRUCTED: Final = frozenset(f"{_TAG_PREFIX}{name}" for name in ("bool", "float", "int", "null"))
+_CONSTRUCTED_TAGS: Final = frozenset(
+    f"{_TAG_PREFIX}{name}" for name in ("bool", "float", "int", "null")
+)
 """The tags of scalars that PyYAML's constructors convert for us."""
-_STR = f"{_TAG_PREFIX}str"
-_INT = f"{_TAG_PREFIX}int"
+_STR_TAG = f"{_TAG_PREFIX}str"
+_INT_TAG = f"{_TAG_PREFIX}int"
 _MERGE_TAG = f"{_TAG_PREFIX}merge"
-_MERGE: Final = object()
+_MERGE_KEY: Final = object()
 """The key `<<`."""
 _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
 """Matches a %TAG directive after any YAML line break.
@@ -119,7 +121,7 @@ class _BlockDumper(_Dumper):
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
         is_block = "\n" in text and not _OTHER_BREAKS.search(text)
-        return self.represent_scalar(_STR, text, "|" if is_block else None)
+        return self.represent_scalar(_STR_TAG, text, "|" if is_block else None)
 
 
 _BlockDumper.add_representer(str, _BlockDumper.represent_text)
@@ -173,7 +175,8 @@ class _Builder:
         self._loader: Any = _Loader(text)
         self._next_event = self._loader.get_event
         self._anchors: dict[str, Any] = {}
-        self._nodes = self._aliased_chars = 0
+        self._node_count = 0
+        self._aliased_chars = 0
 
     def documents(self) -> Iterator[tuple[int, Any]]:
         """Yield the first line number and the value of each document.
@@ -183,70 +186,78 @@ class _Builder:
         self._next_event()  # the start of the stream
         while not isinstance(self._next_event(), yaml.StreamEndEvent):
             self._anchors = {}
-            self._nodes = 0
-            first = self._next_event()
+            self._node_count = 0
+            first_event = self._next_event()
             try:
-                yield _line(first), self._value(first, depth=0)
+                yield _line(first_event), self._build_value(first_event, depth=0)
             except _LocatedError:
                 raise
             except YamlError as error:
-                raise YamlError(f"in the document at line {_line(first)}: {error}") from None
+                raise YamlError(f"in the document at line {_line(first_event)}: {error}") from None
             self._next_event()  # the end of the document
 
     def only_document(self) -> Any:
         self._next_event()  # the start of the stream
         if isinstance(self._next_event(), yaml.StreamEndEvent):
             return None
-        value = self._value(self._next_event(), depth=0)
+        value = self._build_value(self._next_event(), depth=0)
         self._next_event()  # the end of the document
         following = self._next_event()
         if not isinstance(following, yaml.StreamEndEvent):
             raise _LocatedError(following, "expected a single document, but found another")
         return value
 
-    def _value(self, event: Any, depth: int, *, is_key: bool = False) -> Any:
+    def _build_value(self, event: Any, depth: int, *, is_key: bool = False) -> Any:
         """Build the value that starts with `event`, consuming its further events."""
-        kind = type(event)
-        if kind is yaml.AliasEvent:
+        event_type = type(event)
+        if event_type is yaml.AliasEvent:
             if event.anchor not in self._anchors:
                 raise YamlError(f"anchor {event.anchor!r} is unknown, or contains itself")
-            return self._copy(self._anchors[event.anchor], depth)
-        self._nodes += 1
-        if self._nodes > NODES_MAX:
+            return self._copy_aliased(self._anchors[event.anchor], depth)
+        self._node_count += 1
+        if self._node_count > NODES_MAX:
             raise YamlError(f"more than {NODES_MAX} keys and values")
-        if depth >= DEPTH_MAX and kind is not yaml.ScalarEvent:  # only a collection adds a level
+        if (
+            depth >= DEPTH_MAX and event_type is not yaml.ScalarEvent
+        ):  # only a collection adds a level
             raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
-        if kind is yaml.ScalarEvent:
-            value = self._scalar(event, is_key)
-            if value is _MERGE:
+        if event_type is yaml.ScalarEvent:
+            value = self._build_scalar(event, is_key)
+            if value is _MERGE_KEY:
                 return value
-        elif kind is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}map"):
-            value = self._mapping(depth + 1)
-        elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}seq"):
+        elif event_type is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG_PREFIX}map"):
+            value = self._build_mapping(depth + 1)
+        elif event_type is yaml.SequenceStartEvent and event.tag in (
+            None,
+            "!",
+            f"{_TAG_PREFIX}seq",
+        ):
             value = []
             while type(item := self._next_event()) is not yaml.SequenceEndEvent:
-                value.append(self._value(item, depth + 1))
+                value.append(self._build_value(item, depth + 1))
         else:
             raise _LocatedError(event, f"the tag {event.tag} cannot be converted to JSON")
         if event.anchor is not None:
             self._anchors[event.anchor] = value
         return value
 
-    def _scalar(self, event: Any, is_key: bool) -> Any:
+    def _build_scalar(self, event: Any, is_key: bool) -> Any:
         tag = event.tag
         text = event.value
         if tag is None or tag == "!":
             is_plain, _ = event.implicit
-            tag = _resolve_tag(text) if is_plain else _STR
-        if tag == _STR:
+            tag = _resolve_tag(text) if is_plain else _STR_TAG
+        if tag == _STR_TAG:
             return text
         if tag == _MERGE_TAG:
-            return _MERGE if is_key else text
+            return _MERGE_KEY if is_key else text
         # With an explicit tag, as in `!!int abc`, the text has not been matched to a pattern yet.
-        can_decode = tag in _CONSTRUCTED and (event.tag is None or _PATTERNS[tag].match(text))
+        can_decode = tag in _CONSTRUCTED_TAGS and (
+            event.tag is None or _PATTERNS_BY_TAG[tag].match(text)
+        )
         if not can_decode:
             raise _LocatedError(event, f"cannot decode this scalar as {tag}")
-        if text.isdigit() and text[0] != "0" and tag == _INT:  # fast path for most numbers
+        if text.isdigit() and text[0] != "0" and tag == _INT_TAG:  # fast path for most numbers
             value = int(text)
         else:
             value = self._loader.yaml_constructors[tag](self._loader, yaml.ScalarNode(tag, text))
@@ -254,13 +265,13 @@ class _Builder:
             return _large_int_to_float(value)
         return _require_finite(value) if type(value) is float else value
 
-    def _mapping(self, depth: int) -> dict[str, Any]:
+    def _build_mapping(self, depth: int) -> dict[str, Any]:
         explicit: dict[str, Any] = {}
         merged: dict[str, Any] = {}
         while type(event := self._next_event()) is not yaml.MappingEndEvent:
-            key = self._value(event, depth, is_key=True)
-            value = self._value(self._next_event(), depth)
-            if key is not _MERGE:
+            key = self._build_value(event, depth, is_key=True)
+            value = self._build_value(self._next_event(), depth)
+            if key is not _MERGE_KEY:
                 explicit[_key_text(key)] = value
                 continue
             sources = value if isinstance(value, list) else [value]
@@ -270,12 +281,12 @@ class _Builder:
                 merged.update(source)
         return merged | explicit if merged else explicit
 
-    def _copy(self, value: Any, depth: int) -> Any:
+    def _copy_aliased(self, value: Any, depth: int) -> Any:
         """Return a copy of an anchored value, counted as if it were written out."""
-        self._nodes += 1
+        self._node_count += 1
         if isinstance(value, str):
             self._aliased_chars += len(value)
-        if self._nodes > NODES_MAX or self._aliased_chars > ALIASED_CHARS_MAX:
+        if self._node_count > NODES_MAX or self._aliased_chars > ALIASED_CHARS_MAX:
             raise YamlError("document contains excessive aliasing")
         if not isinstance(value, (dict, list)):
             return value
@@ -283,8 +294,11 @@ class _Builder:
         if depth > DEPTH_MAX:
             raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
         if isinstance(value, list):
-            return [self._copy(item, depth) for item in value]
-        return {self._copy(key, depth): self._copy(item, depth) for key, item in value.items()}
+            return [self._copy_aliased(item, depth) for item in value]
+        return {
+            self._copy_aliased(key, depth): self._copy_aliased(item, depth)
+            for key, item in value.items()
+        }
 
 
 def duplicate_keys(text: bytes) -> list[str]:
@@ -296,7 +310,7 @@ def duplicate_keys(text: bytes) -> list[str]:
 
 
 def _duplicates(text: bytes) -> Iterator[str]:
-    open_collections: list[_Keys | None] = []  # None stands for a sequence
+    open_collections: list[_OpenMapping | None] = []  # None stands for a sequence
     for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
         # The limits must be checked here too. `yaml_values.load` gives text that is valid JSON to
         # orjson, which keeps only the last value of a duplicate key, so no check has seen the
@@ -304,26 +318,28 @@ def _duplicates(text: bytes) -> Iterator[str]:
         if count > _EVENTS_MAX or len(open_collections) > DEPTH_MAX:
             yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
             return
-        if isinstance(event, _ENDS):
+        if isinstance(event, _END_EVENTS):
             open_collections.pop()
             continue
-        keys = open_collections[-1] if open_collections else None
-        if keys is not None and isinstance(event, _VALUES):
-            keys.is_key = not keys.is_key
-            if keys.is_key and isinstance(event, yaml.ScalarEvent):
-                if event.value in keys.seen:
+        mapping = open_collections[-1] if open_collections else None
+        if mapping is not None and isinstance(event, _NODE_EVENTS):
+            mapping.is_at_key = not mapping.is_at_key
+            if mapping.is_at_key and isinstance(event, yaml.ScalarEvent):
+                if event.value in mapping.seen_keys:
                     yield f'line {_line(event)}: key "{event.value}" already set in map'
-                keys.seen.add(event.value)
-        if isinstance(event, _STARTS):
-            open_collections.append(_Keys() if isinstance(event, yaml.MappingStartEvent) else None)
+                mapping.seen_keys.add(event.value)
+        if isinstance(event, _START_EVENTS):
+            open_collections.append(
+                _OpenMapping() if isinstance(event, yaml.MappingStartEvent) else None
+            )
 
 
-class _Keys:
+class _OpenMapping:
     """The keys of a mapping that is being read."""
 
     def __init__(self) -> None:
-        self.seen: set[str] = set()
-        self.is_key = False
+        self.seen_keys: set[str] = set()
+        self.is_at_key = False
         """Whether the mapping's latest node is a key: keys and values alternate."""
 
 
@@ -344,7 +360,7 @@ def _resolve_tag(text: str) -> str:
     for tag, pattern in _Loader.yaml_implicit_resolvers.get(text[:1], ()):
         if pattern.match(text):
             return str(tag)
-    return _STR
+    return _STR_TAG
 
 
 def _large_int_to_float(value: int) -> float:

@@ -13,7 +13,9 @@ from . import names
 from .errors import BadRequest
 
 _TOKEN = re.compile(r"\s*(?:(?P<symbol>!=|==|=|!|,|\(|\)|>|<)|(?P<word>[^\s!=,()<>]+))")
-_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
+_END = ""
+"""The token that marks the end of the text."""
+_OPERATORS_BY_API_NAME = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,56 +139,56 @@ def from_map(labels: Mapping[str, str]) -> Selector:
 
 def _from_expression(key: str, operator: str, values: Iterable[str]) -> Requirement:
     try:
-        return Requirement(key, _OPERATORS[operator], tuple(values))
+        return Requirement(key, _OPERATORS_BY_API_NAME[operator], tuple(values))
     except KeyError:
         raise BadRequest(f'"{operator}" is not a valid label selector operator') from None
 
 
 class _Parser:
-    """Parses requirements that are separated by commas. The token "" marks the end of the text."""
+    """Parses requirements that are separated by commas."""
 
     def __init__(self, text: str) -> None:
-        self._tokens = _tokens(text)
+        self._tokens = _tokenize(text)
         self._position = 0
 
     def requirements(self) -> Iterator[Requirement]:
         while True:
-            yield self._requirement()
-            if self._peek() == "":
+            yield self._parse_requirement()
+            if self._peek() == _END:
                 return
             self._expect(",")
 
-    def _requirement(self) -> Requirement:
+    def _parse_requirement(self) -> Requirement:
         if self._peek() == "!":
-            self._next()
-            return Requirement(self._key(), "!")
-        key = self._key()
+            self._take()
+            return Requirement(self._parse_key(), "!")
+        key = self._parse_key()
         token = self._peek()
-        if token in ("", ","):
+        if token in (_END, ","):
             return Requirement(key, "exists")
-        self._next()
+        self._take()
         match token:
             case "=" | "==":
-                return Requirement(key, "=", (self._value(key),))
+                return Requirement(key, "=", (self._parse_value(key),))
             case "!=":
-                return Requirement(key, "!=", (self._value(key),))
+                return Requirement(key, "!=", (self._parse_value(key),))
             case "in" | "notin":
-                return Requirement(key, token, self._values(key))
+                return Requirement(key, token, self._parse_values(key))
             case ">" | "<":
-                return Requirement(key, "gt" if token == ">" else "lt", (self._number(),))
+                return Requirement(key, "gt" if token == ">" else "lt", (self._parse_number(),))
         raise self._error(f"found '{token}', expected: in, notin, =, ==, !=, gt, lt")
 
-    def _key(self) -> str:
-        key = self._next()
+    def _parse_key(self) -> str:
+        key = self._take()
         messages = names.qualified_name(key)
         if messages:
             raise self._error(f"invalid label key {_quoted(key)}: {'; '.join(messages)}")
         return key
 
-    def _value(self, key: str) -> str:
-        if self._peek() in ("", ","):
+    def _parse_value(self, key: str) -> str:
+        if self._peek() in (_END, ","):
             return ""
-        token = self._next()
+        token = self._take()
         messages = names.label_value(token)
         if messages:
             raise self._error(
@@ -195,7 +197,7 @@ class _Parser:
             )
         return token
 
-    def _values(self, key: str) -> tuple[str, ...]:
+    def _parse_values(self, key: str) -> tuple[str, ...]:
         """Parse `(a,b)`. An omitted value, as in `()` or `(a,)`, is the empty string."""
         self._expect("(")
         values = []
@@ -203,18 +205,18 @@ class _Parser:
             if self._peek() == ",":
                 values.append("")
             else:
-                values.append(self._value(key))
+                values.append(self._parse_value(key))
             if self._peek() == ",":
-                self._next()
+                self._take()
                 if self._peek() == ")":
                     values.append("")
             elif self._peek() != ")":
                 raise self._error(f"found '{self._peek()}', expected: ',' or ')'")
-        self._next()
+        self._take()
         return tuple(values) or ("",)
 
-    def _number(self) -> str:
-        token = self._next()
+    def _parse_number(self) -> str:
+        token = self._take()
         if not re.fullmatch(r"-?\d+", token):
             raise self._error("for 'Gt', 'Lt' operators, the value must be an integer")
         return token
@@ -222,7 +224,7 @@ class _Parser:
     def _peek(self) -> str:
         return self._tokens[self._position]
 
-    def _next(self) -> str:
+    def _take(self) -> str:
         token = self._tokens[self._position]
         self._position = min(self._position + 1, len(self._tokens) - 1)
         return token
@@ -230,20 +232,20 @@ class _Parser:
     def _expect(self, token: str) -> None:
         if self._peek() != token:
             raise self._error(f"found '{self._peek()}', expected: '{token}'")
-        self._next()
+        self._take()
 
     def _error(self, detail: str) -> BadRequest:
         return BadRequest(f"unable to parse requirement: {detail}")
 
 
-def _tokens(text: str) -> list[str]:
-    """Tokenize a selector; an empty token marks the end."""
+def _tokenize(text: str) -> list[str]:
+    """Tokenize a selector. The last token is _END."""
     tokens = []
     position = 0
     while match := _TOKEN.match(text, position):
         tokens.append(match["symbol"] or match["word"])
         position = match.end()
-    return [*tokens, ""]
+    return [*tokens, _END]
 
 
 def _quoted(text: str) -> str:

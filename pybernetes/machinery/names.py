@@ -18,13 +18,13 @@ _NAME_LENGTH_MAX = 63
 _PORT_NAME_LENGTH_MAX = 15
 
 # These patterns are quoted in the error messages. The `_RULE` texts below say them in words.
-_LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
-_SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
+_DNS_LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+_SUBDOMAIN = rf"{_DNS_LABEL}(\.{_DNS_LABEL})*"
 _SEARCH_LABEL = r"_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
-_SEARCH = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
+_SEARCH_DOMAIN = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _DNS1035 = r"[a-z]([-a-z0-9]*[a-z0-9])?"
-_QUALIFIED = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
-_LABEL_VALUE = rf"({_QUALIFIED})?"
+_QUALIFIED_NAME = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+_LABEL_VALUE = rf"({_QUALIFIED_NAME})?"
 _CONFIG_KEY = r"[-._a-zA-Z0-9]+"
 _C_IDENTIFIER = r"[A-Za-z_][A-Za-z0-9_]*"
 _LEGACY_ENV = r"[-._a-zA-Z][-._a-zA-Z0-9]*"
@@ -32,27 +32,27 @@ _HTTP_HEADER = r"[-A-Za-z0-9]+"
 _REASON = r"[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
 _WILDCARD = rf"\*\.{_SUBDOMAIN}"
 
-_ENDS = "must start and end with an alphanumeric character"
-_LABEL_RULE = (
+_ENDS_RULE = "must start and end with an alphanumeric character"
+_DNS_LABEL_RULE = (
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', "
-    f"and {_ENDS}"
+    f"and {_ENDS_RULE}"
 )
 _SUBDOMAIN_RULE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, "
-    f"'-' or '.', and {_ENDS}"
+    f"'-' or '.', and {_ENDS_RULE}"
 )
 _SEARCH_RULE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, "
-    f"'_', '-' or '.', and {_ENDS}"
+    f"'_', '-' or '.', and {_ENDS_RULE}"
 )
 _DNS1035_RULE = (
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with "
     "an alphabetic character, and end with an alphanumeric character"
 )
-_QUALIFIED_RULE = f"must consist of alphanumeric characters, '-', '_' or '.', and {_ENDS}"
+_QUALIFIED_RULE = f"must consist of alphanumeric characters, '-', '_' or '.', and {_ENDS_RULE}"
 _LABEL_VALUE_RULE = (
     "a valid label must be an empty string or consist of alphanumeric characters, "
-    f"'-', '_' or '.', and {_ENDS}"
+    f"'-', '_' or '.', and {_ENDS_RULE}"
 )
 _USUAL_CONFIG_KEY = "[a-zA-Z0-9][-._a-zA-Z0-9]{0,62}"
 """Matches most config keys, and only valid ones, so a match needs no further check."""
@@ -78,7 +78,9 @@ Messages = tuple[str, ...]
 @memoized
 def dns1123_label(value: str) -> Messages:
     """Check a DNS label, such as a namespace or container name."""
-    messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
+    messages = _check(
+        value, DNS1123_LABEL_LENGTH_MAX, _DNS_LABEL, _DNS_LABEL_RULE, "my-name", "123-abc"
+    )
     if "." in value and re.fullmatch(_SUBDOMAIN, value):
         return (*messages[:-1], "must not contain dots")  # in place of the regex's message
     return messages
@@ -91,7 +93,7 @@ def dns1123_subdomain(value: str) -> Messages:
 
 def search_domain(value: str) -> Messages:
     """Check a DNS search domain: a subdomain that may contain underscores."""
-    return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCH, _SEARCH_RULE, "example.com")
+    return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCH_DOMAIN, _SEARCH_RULE, "example.com")
 
 
 def dns1035_label(value: str) -> Messages:
@@ -116,7 +118,7 @@ def qualified_name(value: str) -> Messages:
     """Check the key of a label or an annotation: `[prefix/]name`."""
     prefix, slash, name = value.rpartition("/")
     if "/" in prefix:
-        rule = _regex_error(_QUALIFIED_RULE, _QUALIFIED, "MyName", "my.name", "123-abc")
+        rule = _regex_error(_QUALIFIED_RULE, _QUALIFIED_NAME, "MyName", "my.name", "123-abc")
         return (
             f"a qualified name {rule} with an optional DNS subdomain prefix and '/' "
             "(e.g. 'example.com/MyName')",
@@ -130,8 +132,8 @@ def qualified_name(value: str) -> Messages:
         messages.append("name part must be non-empty")
     elif len(name) > _NAME_LENGTH_MAX:
         messages.append(f"name part {_too_long(_NAME_LENGTH_MAX)}")
-    if not re.fullmatch(_QUALIFIED, name):
-        rule = _regex_error(_QUALIFIED_RULE, _QUALIFIED, "MyName", "my.name", "123-abc")
+    if not re.fullmatch(_QUALIFIED_NAME, name):
+        rule = _regex_error(_QUALIFIED_RULE, _QUALIFIED_NAME, "MyName", "my.name", "123-abc")
         messages.append(f"name part {rule}")
     return tuple(messages)
 

@@ -71,11 +71,11 @@ def apply_json_patch(target: Any, operations: Any) -> Any:
         if not isinstance(operation, Mapping):
             raise BadRequest("an operation of a JSON patch must be an object")
         if operation.get("op") == "copy":
-            copied = _get(target, _pointer(operation, "from"))
+            copied = _value_at(target, _parse_pointer(operation, "from"))
             copied_bytes += len(_encode(copied))
             if copied_bytes > COPIED_BYTES_MAX:
                 raise not_applicable()
-        target = _apply(target, operation)
+        target = _apply_operation(target, operation)
     return target
 
 
@@ -96,27 +96,29 @@ def _encode(value: Any) -> bytes:
         raise BadRequest("exceeded max depth") from None
 
 
-def _apply(target: Any, operation: Mapping[str, Any]) -> Any:
-    path = _pointer(operation, "path")
+def _apply_operation(target: Any, operation: Mapping[str, Any]) -> Any:
+    path = _parse_pointer(operation, "path")
     value = operation.get("value")
     match operation.get("op"):
         case "add" | "replace" | "remove" as op:
-            return _edit(target, path, op, value)
+            return _edited(target, path, op, value)
         case "copy":
-            return _edit(target, path, "add", _get(target, _pointer(operation, "from")))
+            return _edited(
+                target, path, "add", _value_at(target, _parse_pointer(operation, "from"))
+            )
         case "move":
-            source = _pointer(operation, "from")
-            value = _get(target, source)
-            return _edit(_edit(target, source, "remove", None), path, "add", value)
+            source = _parse_pointer(operation, "from")
+            value = _value_at(target, source)
+            return _edited(_edited(target, source, "remove", None), path, "add", value)
         case "test":
-            if _encode(_get(target, path)) != _encode(value):
+            if _encode(_value_at(target, path)) != _encode(value):
                 raise FailedTest(not_applicable().message)
             return target
         case _:
             raise not_applicable()
 
 
-def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
+def _parse_pointer(operation: Mapping[str, Any], member: str) -> list[str]:
     """Split the JSON pointer in an operation's "path" or "from": "/a/b~1c" gives ["a", "b/c"].
 
     Any text before the first slash is ignored.
@@ -130,7 +132,7 @@ def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
     return [part.replace("~1", "/").replace("~0", "~") for part in parts]
 
 
-def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
+def _edited(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
     """Return an edited copy of `node`; only the nodes on the path are copied."""
     key = path[0]
     rest = path[1:]
@@ -139,7 +141,7 @@ def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
             raise not_applicable()
         members = dict(node)
         if rest:
-            members[key] = _edit(node[key], rest, op, value)
+            members[key] = _edited(node[key], rest, op, value)
         elif op == "remove":
             del members[key]
         else:
@@ -149,19 +151,19 @@ def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
         raise not_applicable()
     items = list(node)
     if rest:
-        index = _index(key, len(node))
-        items[index] = _edit(node[index], rest, op, value)
+        index = _parse_index(key, len(node))
+        items[index] = _edited(node[index], rest, op, value)
     elif op == "add":
         # "-" means the end. A list of n items has n + 1 places at which to insert.
-        items.insert(len(node) if key == "-" else _index(key, len(node) + 1), value)
+        items.insert(len(node) if key == "-" else _parse_index(key, len(node) + 1), value)
     elif op == "remove":
-        del items[_index(key, len(node))]
+        del items[_parse_index(key, len(node))]
     else:
-        items[_index(key, len(node))] = value
+        items[_parse_index(key, len(node))] = value
     return items
 
 
-def _index(key: str, size: int) -> int:
+def _parse_index(key: str, size: int) -> int:
     """Resolve an index into a list of `size` items; negative ones count from the end."""
     if not _INTEGER.fullmatch(key):
         raise not_applicable()
@@ -171,7 +173,7 @@ def _index(key: str, size: int) -> int:
     return index % size
 
 
-def _get(node: Any, path: Sequence[str]) -> Any:
+def _value_at(node: Any, path: Sequence[str]) -> Any:
     """Return the value at a path; None if only the last member is missing."""
     *parents, last = path
     for key in parents:
@@ -185,5 +187,5 @@ def _child(node: Any, key: str) -> Any:
     if isinstance(node, Mapping):
         return node.get(key)
     if isinstance(node, list):
-        return node[_index(key, len(node))]
+        return node[_parse_index(key, len(node))]
     raise not_applicable()

@@ -13,18 +13,29 @@ from typing import Any
 
 from pybernetes.primitives.memo import memoized
 
-_BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
+_BITS_BY_SUFFIX = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 """The power of two that each binary suffix stands for."""
-_DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
+_EXPONENT_BY_SUFFIX = {
+    "n": -9,
+    "u": -6,
+    "m": -3,
+    "": 0,
+    "k": 3,
+    "M": 6,
+    "G": 9,
+    "T": 12,
+    "P": 15,
+    "E": 18,
+}
 """The power of ten that each decimal suffix stands for."""
-_SUFFIX_OF_EXPONENT = {exponent: suffix for suffix, exponent in _DECIMAL.items()}
+_SUFFIX_BY_EXPONENT = {exponent: suffix for suffix, exponent in _EXPONENT_BY_SUFFIX.items()}
 # Splits `-01.5Gi` into the sign `-`, the whole part `1`, the fraction `5` and the suffix `Gi`.
 # Leading zeros are dropped, so the whole part of `0.5` is empty.
 _SYNTAX = re.compile(
     r"(?P<sign>[+-]?)0*(?P<whole>[0-9]*)(?:\.(?P<fraction>[0-9]*))?"
     r"(?P<suffix>[eEinumkKMGTP]*[+-]?[0-9]*)"
 )
-_EXPONENT = re.compile(r"[eE][+-]?0*[0-9]{1,3}")
+_EXPONENT_SUFFIX = re.compile(r"[eE][+-]?0*[0-9]{1,3}")
 _FORMAT_ERROR = (
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )
@@ -51,13 +62,13 @@ def parse(value: str | int | float) -> Decimal:
 
     Raises ValueError if malformed.
     """
-    amount, _ = _parse(value if isinstance(value, str) else _text(value))
+    amount, _ = _amount_and_form(value if isinstance(value, str) else _json_text(value))
     return amount
 
 
 def canonical(value: str | int | float) -> str:
     """Return the canonical form that the API server stores: largest suffix without a fraction."""
-    return _canonical(_text(value))
+    return _canonical_of_text(_json_text(value))
 
 
 def milli(value: str | int | float) -> int:
@@ -76,49 +87,49 @@ def is_whole(quantity: str) -> bool:
     This depends on the notation, not the amount: `1.0`, `1000m` and `1Pi` do not qualify.
     """
     _, whole, fraction, suffix = _split(quantity)
-    if suffix in _BINARY:
+    if suffix in _BITS_BY_SUFFIX:
         return not fraction and len(whole or "0") <= _binary_digits_max(suffix)
     exponent = _decimal_exponent(suffix)
-    digits = len(whole or "0") + len(fraction)
+    digit_count = len(whole or "0") + len(fraction)
     is_integer = exponent >= len(fraction)  # as in `1.5k`, where the suffix absorbs the fraction
-    return digits <= _DIGITS_MAX and is_integer and abs(parse(quantity)) < 2**63
+    return digit_count <= _DIGITS_MAX and is_integer and abs(parse(quantity)) < 2**63
 
 
 def format_like(amount: Decimal, other: str | int | float) -> str:
     """Format an amount canonically in the notation of `other`: `4Mi` if that is `1Gi`."""
-    _, form = _parse(_text(other))
+    _, form = _amount_and_form(_json_text(other))
     return _format(amount, form)
 
 
 @memoized
 def rounded_up_to_milli(quantity: str) -> str:
     """Return the canonical form, rounded up to thousandths."""
-    amount, form = _parse(quantity)
+    amount, form = _amount_and_form(quantity)
     thousandths = amount * 1000
     if thousandths == thousandths.to_integral_value():
         return canonical(quantity)
     return _format(thousandths.to_integral_value(ROUND_CEILING) / 1000, form)
 
 
-def _text(value: str | int | float) -> str:
+def _json_text(quantity: str | int | float) -> str:
     """Return a quantity's JSON text; numbers are formatted as Go clients send them."""
-    if isinstance(value, float) and _PLAIN_MIN <= abs(value) < _PLAIN_MAX:
-        return format(Decimal(repr(value)), "f")
-    return str(value)
+    if isinstance(quantity, float) and _PLAIN_MIN <= abs(quantity) < _PLAIN_MAX:
+        return format(Decimal(repr(quantity)), "f")
+    return str(quantity)
 
 
 @memoized
-def _parse(text: str) -> tuple[Decimal, int]:
+def _amount_and_form(text: str) -> tuple[Decimal, int]:
     """Return a quantity's amount and its form. Kubernetes: `ParseQuantity`."""
     sign, whole, fraction, suffix = _split(text)
     number = Decimal(f"{sign}{whole or 0}.{fraction}")
-    if suffix in _BINARY:
-        amount = _EXACT.multiply(number, Decimal(2 ** _BINARY[suffix]))
+    if suffix in _BITS_BY_SUFFIX:
+        amount = _EXACT.multiply(number, Decimal(2 ** _BITS_BY_SUFFIX[suffix]))
         form = _FORM_BINARY
         if abs(amount) > _BINARY_LIMIT:
             amount = _BINARY_LIMIT.copy_sign(amount)
-    elif suffix in _DECIMAL:
-        amount = number.scaleb(_DECIMAL[suffix], _EXACT)
+    elif suffix in _EXPONENT_BY_SUFFIX:
+        amount = number.scaleb(_EXPONENT_BY_SUFFIX[suffix], _EXACT)
         form = _FORM_DECIMAL
     else:
         amount = number.scaleb(int(suffix[1:]), _EXACT)
@@ -133,7 +144,11 @@ def _split(text: str) -> tuple[str, str, str, str]:
     if match is None:
         raise ValueError(_FORMAT_ERROR)
     suffix = match["suffix"]
-    if suffix not in _BINARY and suffix not in _DECIMAL and not _EXPONENT.fullmatch(suffix):
+    if (
+        suffix not in _BITS_BY_SUFFIX
+        and suffix not in _EXPONENT_BY_SUFFIX
+        and not _EXPONENT_SUFFIX.fullmatch(suffix)
+    ):
         raise ValueError(_SUFFIX_ERROR)
     return match["sign"], match["whole"], match["fraction"] or "", suffix
 
@@ -143,17 +158,17 @@ def _binary_digits_max(suffix: str) -> int:
 
     Each factor of 1024 (ten bits) uses up three digits: `Ki` leaves 11, and `Mi` leaves 8.
     """
-    return _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
+    return _BINARY_DIGITS_MAX - _BITS_BY_SUFFIX[suffix] * 3 // 10
 
 
 def _decimal_exponent(suffix: str) -> int:
     """Return the power of ten of a suffix such as `k` or `e3`."""
-    return _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
+    return _EXPONENT_BY_SUFFIX[suffix] if suffix in _EXPONENT_BY_SUFFIX else int(suffix[1:])
 
 
 @memoized
-def _canonical(text: str) -> str:
-    return text if _passes_as_canonical(text) else _format(*_parse(text))
+def _canonical_of_text(text: str) -> str:
+    return text if _passes_as_canonical(text) else _format(*_amount_and_form(text))
 
 
 def _passes_as_canonical(text: str) -> bool:
@@ -162,7 +177,7 @@ def _passes_as_canonical(text: str) -> bool:
     That preserves unusual forms such as `1.500` and `+1`.
     """
     _, whole, fraction, suffix = _split(text)
-    if suffix in _BINARY:
+    if suffix in _BITS_BY_SUFFIX:
         digits_max = _binary_digits_max(suffix)
         # A mantissa that 8 does not divide is no multiple of 1024, so no larger suffix fits.
         return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
@@ -200,19 +215,19 @@ def _format(amount: Decimal, form: int) -> str:
     if form == _FORM_EXPONENT:
         suffix = f"e{exponent}" if exponent else ""
     else:
-        excess = max(0, exponent - _DECIMAL["E"])  # E is the largest suffix
+        excess = max(0, exponent - _EXPONENT_BY_SUFFIX["E"])  # E is the largest suffix
         mantissa *= 10**excess
-        suffix = _SUFFIX_OF_EXPONENT[exponent - excess]
+        suffix = _SUFFIX_BY_EXPONENT[exponent - excess]
     return f"{'-' if sign else ''}{mantissa}{suffix}"
 
 
 def _format_binary(amount: int) -> str:
     suffix = ""
-    for candidate, bits in _BINARY.items():
+    for candidate, bits in _BITS_BY_SUFFIX.items():
         if amount % (1 << bits):
             break
         suffix = candidate
-    mantissa = amount >> _BINARY.get(suffix, 0)
+    mantissa = amount >> _BITS_BY_SUFFIX.get(suffix, 0)
     return f"{mantissa}{suffix}"
 
 

@@ -59,7 +59,7 @@ class Release:
         table = _table()
         switched = dict(self.switched)
         features = (*table.releases, *table.gates.values())
-        off = {
+        disabled_names = {
             feature.name
             for feature in features
             if not switched.get(feature.name, feature.is_on(self.minor))
@@ -67,12 +67,11 @@ class Release:
         return tuple(
             feature
             for feature in features
-            if not off.isdisjoint([feature.name, *feature.lists.get("needs", ())])
+            if not disabled_names.isdisjoint([feature.name, *feature.lists.get("needs", ())])
         )
 
     @cached_property
-    def _is_missing(self) -> dict[str, bool]:
-        """Whether each feature is missing, by its name."""
+    def _is_missing_by_name(self) -> dict[str, bool]:
         table = _table()
         missing = {feature.name for feature in self.missing}
         return {
@@ -89,7 +88,7 @@ class Release:
 
         `gate` names a feature gate, or a release: `disables("1.37")` is true before 1.37.
         """
-        return self._is_missing[gate]
+        return self._is_missing_by_name[gate]
 
     def serves(self, group: str, plural: str, version: str = "") -> bool:
         """Whether the API has a built-in resource, such as `pods` or `pods/resize`."""
@@ -138,11 +137,11 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
     subject = f"feature gate {gate}"
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
-    if fixed := table.fixed.get(gate):
+    if fixed_gate := table.fixed.get(gate):
         # Pybernetes cannot switch this gate, so it accepts only the gate's default value. For a
         # release older than DEFAULT, it also accepts the value that the gate has in DEFAULT. An
         # unimplemented gate gets here only if it is being disabled, which is always accepted.
-        defaults = (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
+        defaults = (fixed_gate.is_on(minor), fixed_gate.is_on(max(minor, DEFAULT.minor)))
         if enabled in defaults or gate in table.unimplemented:
             return ""
         return f"{subject} is not implemented" if enabled else f"{subject} cannot be disabled"
@@ -169,24 +168,24 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
 def parse(version: str = "", feature_gates: Sequence[str] = ()) -> Release:
     """Parse a version and feature gates such as `ImageVolume=true`. Raises ValueError."""
     minor = minor_of(version)
-    wanted = {}
+    requested_gates = {}
     for entry in feature_gates:
         gate, _, value = (part.strip() for part in entry.partition("="))
         if value.lower() not in ("true", "false"):
             raise ValueError(f"feature gate {entry!r} must be NAME=true or NAME=false")
-        wanted[gate] = value.lower() == "true"
+        requested_gates[gate] = value.lower() == "true"
     switched = []
-    for gate, enabled in sorted(wanted.items()):
+    for gate, enabled in sorted(requested_gates.items()):
         if problem := gate_problem(minor, gate, enabled):
             raise ValueError(problem)
         feature = _table().gates.get(gate)
         if feature is not None and enabled != feature.is_on(minor):
             switched.append((gate, enabled))
-    return _shared(Release(minor, tuple(switched)))
+    return _interned(Release(minor, tuple(switched)))
 
 
 @cache
-def _shared(release: Release) -> Release:
+def _interned(release: Release) -> Release:
     """Return the first instance seen of equal releases, so that they share cached properties."""
     return DEFAULT if release == DEFAULT else release
 

@@ -12,7 +12,7 @@ _COMMON_FORMAT: Final = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-9]{2}:[0-9]{2}(\.[0-9]{6})?Z"
 )
 """The form that nearly all timestamps have. Its group is the microseconds."""
-_DATE_AND_TIME: Final = (
+_DATE_AND_TIME_ELEMENTS: Final = (
     ("2006", re.compile("[0-9]{4}"), "year", 1, 9999),
     ("-", re.compile("-"), "", 0, 0),
     ("01", re.compile("[0-9]{2}"), "month", 1, 12),
@@ -113,7 +113,7 @@ def _parse_by_elements(text: str, fraction: tuple[str, re.Pattern[str]]) -> date
 
     position = 0
     numbers = []
-    for element, pattern, name, low, high in _DATE_AND_TIME:
+    for element, pattern, name, low, high in _DATE_AND_TIME_ELEMENTS:
         token = take(position, element, pattern)
         position += len(token)
         if token.isdigit():
@@ -123,16 +123,16 @@ def _parse_by_elements(text: str, fraction: tuple[str, re.Pattern[str]]) -> date
     decimals = take(position, *fraction)
     position += len(decimals)
     zone = take(position, *_ZONE)
-    hours = minutes = 0
+    offset_hours = offset_minutes = 0
     if zone != "Z":
-        hours, minutes = map(int, zone[1:].split(":"))
-    for name, number, maximum in (("hour", hours, 24), ("minute", minutes, 60)):
+        offset_hours, offset_minutes = map(int, zone[1:].split(":"))
+    for name, number, maximum in (("hour", offset_hours, 24), ("minute", offset_minutes, 60)):
         if number > maximum:
             refuse(f": time zone offset {name} out of range")
     if rest := text[position + len(zone) :]:
         refuse(f": extra text: {quoted(rest)}")
     year, month, day, hour, minute, second = numbers
-    offset = timedelta(hours=hours, minutes=minutes)
+    offset = timedelta(hours=offset_hours, minutes=offset_minutes)
     # `decimals` starts with its separator: ".5" is 500000 microseconds.
     microsecond = int(decimals[1:7].ljust(6, "0"))
     try:

@@ -37,26 +37,29 @@ def size_of(*values: object) -> int:
     parts: list[Any] = list(values)
     # The list grows while it is iterated, so nested values are visited without recursion.
     for part in parts:
-        kind: type = type(part)
-        if kind is str:  # several times faster than getsizeof
+        value_type: type = type(part)
+        if value_type is str:  # several times faster than getsizeof
             size += _TEXT_BYTES + (len(part) if part.isascii() else 4 * len(part))
             continue
         size += sys.getsizeof(part)
         if size > 2 * MEMOIZED_BYTES_MAX:
             break
-        if (contents := _contents_of(kind)) is not None:
+        if (contents := _contents_of(value_type)) is not None:
             parts += filter(None, contents(part))  # skips None, 0 and empty values
     return size
 
 
 @cache
-def _contents_of(kind: type) -> Callable[[Any], Iterable[Any]] | None:
+def _contents_of(value_type: type) -> Callable[[Any], Iterable[Any]] | None:
     """Return a function that lists the values inside an instance; None for a scalar type."""
-    if issubclass(kind, tuple | list | set | frozenset):
+    if issubclass(value_type, tuple | list | set | frozenset):
         return iter
-    if issubclass(kind, dict):
+    if issubclass(value_type, dict):
         return lambda mapping: (*mapping, *mapping.values())
-    names = [*getattr(kind, "__dataclass_fields__", ()), *getattr(kind, "__struct_fields__", ())]
+    names = [
+        *getattr(value_type, "__dataclass_fields__", ()),
+        *getattr(value_type, "__struct_fields__", ()),
+    ]
     if len(names) == 1:  # `attrgetter` would return the bare value, not a tuple
         return lambda record: (getattr(record, names[0]),)
     return attrgetter(*names) if names else None
@@ -92,7 +95,7 @@ class _Budget:
     """Keeps the caches of all memoized functions together under MEMOIZED_BYTES_MAX."""
 
     def __init__(self) -> None:
-        self.held: dict[Callable[[], None], int] = {}
+        self.bytes_by_cache: dict[Callable[[], None], int] = {}
         """The bytes in each function's cache, keyed by the callback that empties that cache."""
         self.total = 0
 
@@ -100,18 +103,18 @@ class _Budget:
         """Make room for an entry by emptying the largest caches, and count it."""
         if self.total + size > MEMOIZED_BYTES_MAX:
             self.shrink_to(MEMOIZED_BYTES_MAX // 2 - size)
-        self.held[clear] += size
+        self.bytes_by_cache[clear] += size
         self.total += size
 
     def shrink_to(self, bytes_max: int) -> None:
         """Empty the largest caches until the rest hold at most `bytes_max` bytes."""
-        largest_first = sorted(self.held.copy().items(), key=itemgetter(1), reverse=True)
+        largest_first = sorted(self.bytes_by_cache.copy().items(), key=itemgetter(1), reverse=True)
         self.total = sum(size for _, size in largest_first)  # threads may have lost an update
         for clear, size in largest_first:
             if self.total <= bytes_max:
                 break
             clear()
-            self.held[clear] = 0
+            self.bytes_by_cache[clear] = 0
             self.total -= size
 
 
@@ -137,7 +140,7 @@ def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
 
     cached = cache(compute_and_charge)
     clear = cached.cache_clear
-    _budget.held[clear] = 0
+    _budget.bytes_by_cache[clear] = 0
     return cast(F, cached)
 
 

@@ -113,10 +113,10 @@ def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
     """
     all_containers = (*spec.containers, *spec.init_containers)
     limits = [amounts(container.resources.limits) for container in all_containers]
-    regular = limits[: len(spec.containers)]
-    init = limits[len(spec.containers) :]
-    sidecars = map(is_sidecar, spec.init_containers)
-    total = _peak(regular, list(zip(init, sidecars, strict=True)))
+    regular_limits = limits[: len(spec.containers)]
+    init_limits = limits[len(spec.containers) :]
+    sidecar_flags = map(is_sidecar, spec.init_containers)
+    total = _peak(regular_limits, list(zip(init_limits, sidecar_flags, strict=True)))
     if not partly:
         total = {
             name: total[name]
@@ -143,18 +143,18 @@ def _peak(
     counts. Sidecars keep running and are added to everything that starts after them.
     Each entry of `init_containers` is a container's amounts, and whether it is a sidecar.
     """
-    sidecars: Amounts = {}
-    peak: Amounts = {}
-    for amount, sidecar in init_containers:
-        if sidecar:
-            sidecars = plus(sidecars, amount)
-            peak = max_amounts(peak, sidecars)
+    sidecars_total: Amounts = {}
+    init_peak: Amounts = {}
+    for container_amounts, keeps_running in init_containers:
+        if keeps_running:
+            sidecars_total = plus(sidecars_total, container_amounts)
+            init_peak = max_amounts(init_peak, sidecars_total)
         else:
-            peak = max_amounts(peak, plus(amount, sidecars))
-    total = sidecars
-    for amount in containers:
-        total = plus(total, amount)
-    return max_amounts(total, peak)
+            init_peak = max_amounts(init_peak, plus(container_amounts, sidecars_total))
+    total = sidecars_total
+    for container_amounts in containers:
+        total = plus(total, container_amounts)
+    return max_amounts(total, init_peak)
 
 
 def _pod_level(quantities: Mapping[str, str]) -> Amounts:

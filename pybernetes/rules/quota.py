@@ -25,12 +25,13 @@ CLAIMS: GroupResource = ("", "persistentvolumeclaims")
 SERVICES: GroupResource = ("", "services")
 DEVICE_CLAIMS: GroupResource = ("resource.k8s.io", "resourceclaims")
 
-_COUNT = "count/"
-_SIMPLE = frozenset({"configmaps", "resourcequotas", "replicationcontrollers", "secrets"})
-"""Resources that can be counted by their bare name, too."""
-_COMPUTE = ("cpu", "memory", "ephemeral-storage")
-_POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
-    f"{kind}.{name}" for kind in ("requests", "limits") for name in _COMPUTE
+_COUNT_PREFIX = "count/"
+_COUNTED_BY_BARE_NAME = frozenset(
+    {"configmaps", "resourcequotas", "replicationcontrollers", "secrets"}
+)
+_COMPUTE_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+_POD_KEYS = frozenset({"pods", *_COMPUTE_RESOURCES}) | {
+    f"{kind}.{name}" for kind in ("requests", "limits") for name in _COMPUTE_RESOURCES
 }
 _SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
 _PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
@@ -42,8 +43,8 @@ IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """A pod can request devices of any DeviceClass as the resource with this prefix and its name."""
 _DEVICES_MAX = 32
 """The most devices that one ResourceClaim can get; charged for `allocationMode: All`."""
-_HUGE_PAGES = "hugepages-"
-_POD_LEVEL = ("cpu", "memory")
+_HUGE_PAGES_PREFIX = "hugepages-"
+_POD_LEVEL_RESOURCES = ("cpu", "memory")
 """The resources for which a pod's own `spec.resources` overrides its containers' sum."""
 _SCOPED_SPEC = (
     "activeDeadlineSeconds",
@@ -52,41 +53,43 @@ _SCOPED_SPEC = (
     "volumeAttributesClassName",
 )
 _SCOPED_STATUS = ("qosClass", "currentVolumeAttributesClassName", "modifyVolumeStatus")
-_IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
+_EXEMPT_RESOURCES = frozenset({("", "events"), ("events.k8s.io", "events")})
 
 
 def is_counted(group_resource: GroupResource) -> bool:
     """Return whether a resource is subject to quota."""
-    return group_resource not in _IGNORED
+    return group_resource not in _EXEMPT_RESOURCES
 
 
-def tracked_by(name: str) -> GroupResource | None:
-    """Return the resource whose objects consume the quota key `name`, or None."""
-    if name.startswith(_COUNT):
-        plural, _, group = name.removeprefix(_COUNT).partition(".")
+def tracked_by(quota_key: str) -> GroupResource | None:
+    """Return the resource whose objects consume a quota key, or None."""
+    if quota_key.startswith(_COUNT_PREFIX):
+        plural, _, group = quota_key.removeprefix(_COUNT_PREFIX).partition(".")
         return (group, plural)
-    if name in _SIMPLE:
-        return ("", name)
-    if name in _SERVICE_KEYS:
+    if quota_key in _COUNTED_BY_BARE_NAME:
+        return ("", quota_key)
+    if quota_key in _SERVICE_KEYS:
         return SERVICES
-    class_name, _, key_in_class = name.partition(_BY_STORAGE_CLASS)
-    if name in _PVC_KEYS or (class_name and key_in_class in _PVC_KEYS):
+    class_name, _, key_in_class = quota_key.partition(_BY_STORAGE_CLASS)
+    if quota_key in _PVC_KEYS or (class_name and key_in_class in _PVC_KEYS):
         return CLAIMS
-    if name.endswith(BY_DEVICE_CLASS):
+    if quota_key.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
-    if name in _POD_KEYS or name.startswith((_HUGE_PAGES, f"requests.{_HUGE_PAGES}")):
+    if quota_key in _POD_KEYS or quota_key.startswith(
+        (_HUGE_PAGES_PREFIX, f"requests.{_HUGE_PAGES_PREFIX}")
+    ):
         return PODS
-    return PODS if name.startswith("requests.") and _is_extended(name) else None
+    return PODS if quota_key.startswith("requests.") and _is_extended(quota_key) else None
 
 
-def consumers(name: str) -> tuple[GroupResource, ...]:
-    """Return all resources whose objects consume the quota key `name`.
+def consumers(quota_key: str) -> tuple[GroupResource, ...]:
+    """Return all resources whose objects consume a quota key.
 
     This is the result of `tracked_by`, except that ResourceClaims also count against the key of an
     extended resource, such as `requests.example.com/gpu`.
     """
-    group_resource = tracked_by(name)
-    if group_resource == PODS and name.startswith("requests.") and _is_extended(name):
+    group_resource = tracked_by(quota_key)
+    if group_resource == PODS and quota_key.startswith("requests.") and _is_extended(quota_key):
         return (PODS, DEVICE_CLAIMS)
     return () if group_resource is None else (group_resource,)
 
@@ -94,7 +97,7 @@ def consumers(name: str) -> tuple[GroupResource, ...]:
 def usage(group_resource: GroupResource, obj: Json, now: datetime) -> Amounts:
     """Return an object's usage under every quota key that can limit it."""
     group, plural = group_resource
-    used = {f"{_COUNT}{plural}.{group}" if group else f"{_COUNT}{plural}": "1"}
+    used = {f"{_COUNT_PREFIX}{plural}.{group}" if group else f"{_COUNT_PREFIX}{plural}": "1"}
     if group_resource == PODS:
         return {**used, **(_pod_usage(obj) if is_running(obj, now) else {})}
     if group_resource == SERVICES:
@@ -103,7 +106,7 @@ def usage(group_resource: GroupResource, obj: Json, now: datetime) -> Amounts:
         return {**used, **_pvc_usage(obj)}
     if group_resource == DEVICE_CLAIMS:
         return {**used, **_resource_claim_usage(obj)}
-    return {**used, plural: "1"} if not group and plural in _SIMPLE else used
+    return {**used, plural: "1"} if not group and plural in _COUNTED_BY_BARE_NAME else used
 
 
 def is_running(pod: Json, now: datetime) -> bool:
@@ -127,7 +130,7 @@ def overdue_at(pod: Json) -> datetime | None:
 
 def is_in_scope(spec: Json, group_resource: GroupResource, obj: Json) -> bool:
     """Return whether an object matches a quota's scopes."""
-    return all(_matches(term, group_resource, obj) for term in _terms(spec))
+    return all(_matches_term(term, group_resource, obj) for term in _scope_terms(spec))
 
 
 def scope_part(obj: Json) -> Json:
@@ -165,26 +168,26 @@ def _is_extended(name: str) -> bool:
     return "/" in name and "kubernetes.io/" not in name
 
 
-def _terms(spec: Json) -> Iterator[Json]:
+def _scope_terms(spec: Json) -> Iterator[Json]:
     """Yield a quota's `scopes` and its `scopeSelector`, all as selector terms."""
     for scope in spec.get("scopes") or ():
         yield {"scopeName": scope, "operator": "Exists"}
     yield from (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
 
 
-def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
+def _matches_term(term: Json, group_resource: GroupResource, obj: Json) -> bool:
     scope = term.get("scopeName") or ""
     if group_resource == PODS and scope in _POD_SCOPES:
         return _POD_SCOPES[scope](obj)
     if group_resource == PODS and scope == "PriorityClass":
         class_name = (obj.get("spec") or {}).get("priorityClassName")
-        return _selects(term, {class_name} if class_name else set())
+        return _operator_accepts(term, {class_name} if class_name else set())
     if group_resource == CLAIMS and scope == "VolumeAttributesClass":
-        return _selects(term, _attribute_classes(obj))
+        return _operator_accepts(term, _attribute_classes(obj))
     return False
 
 
-def _selects(term: Json, actual: set[str]) -> bool:
+def _operator_accepts(term: Json, actual: set[str]) -> bool:
     """Return whether any value satisfies a scope selector term; an empty set satisfies NotIn."""
     term_values = set(term.get("values") or ())
     match term.get("operator"):
@@ -293,16 +296,16 @@ def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amo
     """Map a pod's requests and limits to quota keys."""
     used = {"pods": "1"}
     for name, amount in requests.items():
-        if name in _COMPUTE or name.startswith(_HUGE_PAGES):
+        if name in _COMPUTE_RESOURCES or name.startswith(_HUGE_PAGES_PREFIX):
             used[name] = used[f"requests.{name}"] = amount
         elif _is_extended(name):
             used[f"requests.{name}"] = amount
-    used |= {f"limits.{name}": limits[name] for name in _COMPUTE if name in limits}
+    used |= {f"limits.{name}": limits[name] for name in _COMPUTE_RESOURCES if name in limits}
     return used
 
 
-def pod_total(pod: Json, kind: str) -> Amounts:
-    """Return a pod's total "requests" or "limits", as `kind` says: the peak over its lifetime.
+def pod_total(pod: Json, requests_or_limits: str) -> Amounts:
+    """Return a pod's total "requests" or "limits": the peak over its lifetime.
 
     While a running container is being resized, the larger of the two sizes counts.
     """
@@ -319,43 +322,45 @@ def pod_total(pod: Json, kind: str) -> Amounts:
     }
 
     def declared(container: Json) -> Amounts:
-        return dict((container.get("resources") or {}).get(kind) or {})
+        return dict((container.get("resources") or {}).get(requests_or_limits) or {})
 
     def effective(container: Json) -> Amounts:
         """Return a container's amounts, taking a resize in progress into account."""
         container_status = container_statuses.get(container["name"])
         if container_status is None or container_status.get("resources") is None:
             return declared(container)
-        actual = [container_status["resources"].get(kind) or {}]
-        if kind == "requests":
+        actual = [container_status["resources"].get(requests_or_limits) or {}]
+        if requests_or_limits == "requests":
             actual.append(container_status.get("allocatedResources") or {})
         if is_infeasible:  # the size in the spec will not be reached
-            return _max_amounts(*actual)
-        return _max_amounts(declared(container), *actual)
+            return _max_by_resource(*actual)
+        return _max_by_resource(declared(container), *actual)
 
-    regular = _sum(effective(container) for container in spec.get("containers") or ())
+    regular = _sum_by_resource(effective(container) for container in spec.get("containers") or ())
     # Init containers run one at a time, each beside the sidecars that have started before it.
     sidecars: Amounts = {}
     init_peak: Amounts = {}
     for container in spec.get("initContainers") or ():
         if container.get("restartPolicy") == "Always":
-            sidecars = _sum((sidecars, effective(container)))
-            init_peak = _max_amounts(init_peak, sidecars)
+            sidecars = _sum_by_resource((sidecars, effective(container)))
+            init_peak = _max_by_resource(init_peak, sidecars)
         else:
-            init_peak = _max_amounts(init_peak, _sum((declared(container), sidecars)))
-    peak = _max_amounts(_sum((regular, sidecars)), init_peak)
+            init_peak = _max_by_resource(
+                init_peak, _sum_by_resource((declared(container), sidecars))
+            )
+    peak = _max_by_resource(_sum_by_resource((regular, sidecars)), init_peak)
 
-    pod_level = (spec.get("resources") or {}).get(kind) or {}
+    pod_level = (spec.get("resources") or {}).get(requests_or_limits) or {}
     for name, amount in pod_level.items():
-        if name in _POD_LEVEL or name.startswith(_HUGE_PAGES):
+        if name in _POD_LEVEL_RESOURCES or name.startswith(_HUGE_PAGES_PREFIX):
             peak[name] = amount
     overhead = spec.get("overhead") or {}
-    if kind == "limits":  # a resource without a limit stays unlimited
+    if requests_or_limits == "limits":  # a resource without a limit stays unlimited
         overhead = {name: amount for name, amount in overhead.items() if name in peak}
-    return _sum((peak, overhead))
+    return _sum_by_resource((peak, overhead))
 
 
-def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:
+def _sum_by_resource(parts: Iterable[Mapping[str, str]]) -> Amounts:
     by_resource: dict[str, list[str]] = {}
     for part in parts:
         for name, amount in part.items():
@@ -366,7 +371,7 @@ def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:
     }
 
 
-def _max_amounts(*parts: Mapping[str, Any]) -> Amounts:
+def _max_by_resource(*parts: Mapping[str, Any]) -> Amounts:
     maxima: Amounts = {}
     for part in parts:
         for name, amount in part.items():

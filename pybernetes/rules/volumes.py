@@ -23,7 +23,7 @@ SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 WAIT_FOR_FIRST_CONSUMER: Final = "WaitForFirstConsumer"
 """The volumeBindingMode that defers binding until the scheduler picks a node."""
 
-_DEFAULT_CLASS = (
+_DEFAULT_CLASS_ANNOTATIONS = (
     well_known.DEFAULT_STORAGE_CLASS,
     well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
@@ -56,7 +56,7 @@ def has_explicit_class(claim: Any) -> bool:
 
 def is_default(annotations: Mapping[str, str]) -> bool:
     """Whether these annotations mark a StorageClass as the default."""
-    return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS)
+    return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS_ANNOTATIONS)
 
 
 def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> str:

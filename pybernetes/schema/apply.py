@@ -5,9 +5,7 @@ Each function walks a value together with its `Shape` (`shapes.py`), which is on
 - ATOMIC: the value is owned and replaced as a whole.
 - A list whose items have an identity. `shape.items` is their shape, and None for all other shapes.
 - An object, whose schema is `shape.type`, or a map, whose values have the shape `shape.members`.
-  `shape.at(name)` is a member's shape, and `shape.names(name)` says whether the schema declares
-  that member. `shape.child(name)` returns the member's step (see below) and shape; loops first try
-  its cache, `shape.children`, to save the call.
+  `shape.at(name)` is a member's shape. Loops first try `shape.step_and_shape_cache`, for speed.
 - Open (`shape.is_open`): the schema does not say, so `resolved` derives the shape from the value.
 
 A field set (`fieldsets.py`) has the FieldsV1 form of managedFields. It is a tree of *steps*, which
@@ -17,8 +15,8 @@ the set along with its children. The fields of `{"ports": [{"port": 80}]}` are
     {"f:ports": {'k:{"port":80}': {SELF: LEAF, "f:port": LEAF}}}
 
 Three imported helpers appear throughout. `steps(shape, value)` pairs each item of a list with its
-step. `members(value)` returns an object as it is, and {} for null. `node(fields)` shortens
-`{SELF: LEAF}` to LEAF.
+step. `members(value)` returns an object as it is, and {} for null. `shortened(fields)` turns
+`{SELF: LEAF}` into LEAF.
 
 No function modifies its input trees; results share the unchanged parts.
 
@@ -36,7 +34,7 @@ from .fieldsets import (
     Fields,
     is_member,
     member_step,
-    node,
+    shortened,
     sorted_steps,
     with_sorted_steps,
 )
@@ -59,20 +57,22 @@ def fields_of(shape: Shape, value: Any) -> Fields:
     if shape.items is not None:
         for step, item in steps(shape, value):
             is_leaf = shape.items is ATOMIC or step in result
-            result[step] = LEAF if is_leaf else node({SELF: LEAF, **fields_of(shape.items, item)})
+            result[step] = (
+                LEAF if is_leaf else shortened({SELF: LEAF, **fields_of(shape.items, item)})
+            )
         return with_sorted_steps(result)
-    children = shape.children
+    cache = shape.step_and_shape_cache
     for name in sorted(members(value)):
-        part = value[name]
-        step, child_shape = children.get(name) or shape.child(name)
+        member = value[name]
+        step, child_shape = cache.get(name) or shape.step_and_shape(name)
         if child_shape.is_open:
-            child_shape = resolved(child_shape, part)
-        if child_shape is ATOMIC or part is None or part == {}:
+            child_shape = resolved(child_shape, member)
+        if child_shape is ATOMIC or member is None or member == {}:
             result[step] = LEAF
-        elif not shape.names(name):
+        elif not shape.declares(name):
             # A map's key is in the set itself. For a declared member, only its children are.
-            result[step] = node({SELF: LEAF, **fields_of(child_shape, part)})
-        elif child_fields := fields_of(child_shape, part):
+            result[step] = shortened({SELF: LEAF, **fields_of(child_shape, member)})
+        elif child_fields := fields_of(child_shape, member):
             result[step] = child_fields
     return result
 
@@ -98,25 +98,25 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
     changed: Fields = {}
     removed: Fields = {}
     item_shape = shape.items
-    children = shape.children
+    cache = shape.step_and_shape_cache
     # Lists and objects are compared alike, as dictionaries: by step, or by member name.
-    before = _items_by_step(shape, old) if item_shape else members(old)
-    after = _items_by_step(shape, new) if item_shape else members(new)
+    old_parts = _items_by_step(shape, old) if item_shape else members(old)
+    new_parts = _items_by_step(shape, new) if item_shape else members(new)
     if nulls and shape.type and (unset := own_nulls(shape.type)):
         # `unset` maps each member that Go writes as null to None. Real values override it.
-        before = before if old is None else unset | before
-        after = after if new is None else unset | after
-    names = {**before, **after}
-    for name in sorted_steps(names) if item_shape else sorted(names):
-        old_value = before.get(name, _MISSING)
-        new_value = after.get(name, _MISSING)
+        old_parts = old_parts if old is None else unset | old_parts
+        new_parts = new_parts if new is None else unset | new_parts
+    all_keys = {**old_parts, **new_parts}
+    for key in sorted_steps(all_keys) if item_shape else sorted(all_keys):
+        old_value = old_parts.get(key, _MISSING)
+        new_value = new_parts.get(key, _MISSING)
         if old_value is new_value or (old_value is not _MISSING and equal(old_value, new_value)):
             continue
         if item_shape:  # the items of a list are already indexed by step
-            step = name
+            step = key
             child_shape = item_shape
         else:
-            step, child_shape = children.get(name) or shape.child(name)
+            step, child_shape = cache.get(key) or shape.step_and_shape(key)
         if item_shape and _Duplicates in (type(old_value), type(new_value)):
             # Items with equal keys are not compared in depth. If such a group replaces a single
             # item, or the reverse, the old value also counts as removed.
@@ -161,9 +161,9 @@ def _all_fields(shape: Shape, value: Any, nulls: bool) -> Fields:
         for name in sorted(members(value)):
             result[f"f:{name}"] = LEAF
     else:
-        children = shape.children
+        cache = shape.step_and_shape_cache
         for name in sorted(members(value)):
-            step, child_shape = children.get(name) or shape.child(name)
+            step, child_shape = cache.get(name) or shape.step_and_shape(name)
             result[step] = (
                 LEAF if child_shape is ATOMIC else _all_fields(child_shape, value[name], nulls)
             )
@@ -204,9 +204,11 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
     if shape.items is not None:
         return _merge_lists(shape, live, config)
     result = dict(live)
-    for name, part in config.items():
-        _, child_shape = shape.children.get(name) or shape.child(name)
-        result[name] = part if child_shape is ATOMIC else merge(child_shape, live.get(name), part)
+    for name, member in config.items():
+        _, child_shape = shape.step_and_shape_cache.get(name) or shape.step_and_shape(name)
+        result[name] = (
+            member if child_shape is ATOMIC else merge(child_shape, live.get(name), member)
+        )
     return result
 
 
@@ -227,8 +229,8 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     # Both lists are walked together. Each round first looks at the next live item, and then, unless
     # it ends early, adds the next applied item. A shared item is one that both lists have. The walk
     # of the live list waits at `next_shared` until the applied list has reached it.
-    shared = iter([step for step, _ in applied_pairs if step in live_items])
-    next_shared = next(shared, None)
+    shared_steps = iter([step for step, _ in applied_pairs if step in live_items])
+    next_shared = next(shared_steps, None)
     added_steps: set[str] = set()  # the applied items that are in the result
     result: list[Any] = []
     live_index = applied_index = 0
@@ -256,7 +258,7 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
             added_steps.add(step)
             applied_index += 1
             if step == next_shared:
-                next_shared = next(shared, None)
+                next_shared = next(shared_steps, None)
     return result
 
 
@@ -271,15 +273,15 @@ def remove(shape: Shape, value: Any, fields: Fields) -> Any:
     if shape.items is not None:
         remaining = []
         for step, item in steps(shape, value):
-            part = _remainder(shape.items, item, fields.get(step))
-            if part is not _MISSING:
-                remaining.append({} if part is None else part)
+            remainder = _remainder(shape.items, item, fields.get(step))
+            if remainder is not _MISSING:
+                remaining.append({} if remainder is None else remainder)
         return remaining or None
     result: dict[str, Any] = {}
     for name, item in value.items():
-        part = _remainder(shape.at(name), item, fields.get(member_step(name)))
-        if part is not _MISSING:
-            result[name] = part
+        remainder = _remainder(shape.at(name), item, fields.get(member_step(name)))
+        if remainder is not _MISSING:
+            result[name] = remainder
     return result or None
 
 
@@ -307,10 +309,10 @@ def with_parents(shape: Shape, fields: Fields) -> Fields:
             result[step] = children
             continue
         inner = with_parents(_shape_at(shape, step), children)
-        is_declared_member = step[0] == "f" and shape.names(step.removeprefix("f:"))
+        is_declared_member = step[0] == "f" and shape.declares(step.removeprefix("f:"))
         if is_declared_member:
             inner = {SELF: LEAF, **inner}
-        result[step] = node(inner)
+        result[step] = shortened(inner)
     return result
 
 

@@ -16,7 +16,7 @@ from pybernetes.machinery.resource import Json
 
 from .types import Field, Type
 
-_QUANTITY: Final = "quantity"
+_QUANTITY_FORM: Final = "quantity"
 
 
 def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
@@ -51,7 +51,7 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
         new_value = new.get(name)
         if old_value == new_value and (name in old) == (name in new):
             continue
-        is_empty_collection = not field.single and not old_value and not new_value
+        is_empty_collection = not field.is_single and not old_value and not new_value
         if is_empty_collection:
             if name in old:
                 new[name] = old_value
@@ -84,7 +84,7 @@ def _align_field(field: Field, type_: Type, old_value: Any, new_value: Any) -> A
 
 
 def _align_value(type_: Type, old_value: Any, new_value: Any) -> Any:
-    if type_.json == _QUANTITY:  # a type's `json` names its special JSON form, if it has one
+    if type_.json == _QUANTITY_FORM:
         is_same = new_value is not None and quantity.parse(old_value) == quantity.parse(new_value)
         return new_value if is_same else old_value
     if old_value.__class__ is not dict or new_value.__class__ is not dict:
@@ -100,11 +100,11 @@ def _ambiguous_fields(type_: Type) -> tuple[Field, ...]:
 
 def _is_ambiguous(field: Field, ancestors: frozenset[Type]) -> bool:
     """Return whether a field's value can have several forms. `ancestors` stops recursive types."""
-    if field.keep and not field.single:  # a list or map that is not dropped when it is empty
+    if field.keeps_empty and not field.is_single:
         return True
     type_ = field.type
     if type_ is None or type_ in ancestors:
         return False
     if type_.json:  # a type with its own JSON form, such as a time or a quantity
-        return type_.json == _QUANTITY
+        return type_.json == _QUANTITY_FORM
     return any(_is_ambiguous(child, ancestors | {type_}) for child in type_.fields.values())

@@ -26,12 +26,12 @@ _ONLY_SELF: Final[Fields] = {SELF: LEAF}
 """A leaf in explicit form.
 
 LEAF and the empty set are both `{}`, so set operations recurse with `children or _ONLY_SELF`.
-`node` turns their result back into the usual form.
+`shortened` turns their result back into the usual form.
 """
 
-_KINDS: Final = ".fkvi"
+_STEP_KINDS: Final = ".fkvi"
 """The first characters of steps, in serialization order. `i:3` is a list item by its index."""
-_ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
+_TYPE_ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
 """Values of different types are ordered by type."""
 
 Path: TypeAlias = tuple[str, ...]
@@ -53,7 +53,7 @@ def _union_of_children(a: Fields, b: Fields) -> Fields:
     """Return the union of two sets of children of the same field."""
     if a is b or a == b:
         return a
-    return node(union(a or _ONLY_SELF, b or _ONLY_SELF))
+    return shortened(union(a or _ONLY_SELF, b or _ONLY_SELF))
 
 
 def difference(a: Fields, b: Fields) -> Fields:
@@ -65,13 +65,13 @@ def difference(a: Fields, b: Fields) -> Fields:
         return a
     result: Fields = {}
     for step, children in a.items():
-        other = b.get(step)
-        if other is None:
+        other_children = b.get(step)
+        if other_children is None:
             result[step] = children
-        elif step != SELF and children != other:
-            remaining = difference(children or _ONLY_SELF, other or _ONLY_SELF)
+        elif step != SELF and children != other_children:
+            remaining = difference(children or _ONLY_SELF, other_children or _ONLY_SELF)
             if remaining:
-                result[step] = node(remaining)
+                result[step] = shortened(remaining)
     return result
 
 
@@ -79,13 +79,13 @@ def without(a: Fields, b: Fields) -> Fields:
     """Return the fields of `a` that are neither in `b` nor below one of them."""
     result: Fields = {}
     for step, children in a.items():
-        other = b.get(step)
-        if other is None or step == SELF:
+        other_children = b.get(step)
+        if other_children is None or step == SELF:
             result[step] = children
-        elif not is_member(other):  # `b` has only fields below this one
-            remaining = without(children, other) if children else _ONLY_SELF
+        elif not is_member(other_children):  # `b` has only fields below this one
+            remaining = without(children, other_children) if children else _ONLY_SELF
             if remaining:
-                result[step] = node(remaining)
+                result[step] = shortened(remaining)
     return result
 
 
@@ -93,15 +93,15 @@ def intersection(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in both."""
     result: Fields = {}
     for step, children in a.items():
-        other = b.get(step)
-        if other is None:
+        other_children = b.get(step)
+        if other_children is None:
             continue
         if step == SELF:
             result[SELF] = LEAF
             continue
-        shared = intersection(children or _ONLY_SELF, other or _ONLY_SELF)
+        shared = intersection(children or _ONLY_SELF, other_children or _ONLY_SELF)
         if shared:
-            result[step] = node(shared)
+            result[step] = shortened(shared)
     return result
 
 
@@ -110,7 +110,7 @@ def is_member(children: Fields) -> bool:
     return not children or SELF in children
 
 
-def node(children: Fields) -> Fields:
+def shortened(children: Fields) -> Fields:
     """Return a field's children in canonical form: a lone `.` becomes a leaf."""
     return LEAF if len(children) == 1 and SELF in children else children
 
@@ -131,38 +131,38 @@ def sorted_steps(steps: Iterable[str]) -> list[str]:
     # Text order is wrong among `k:` and `v:` steps: `v:9` must precede `v:10`. Such steps come
     # last, so there are several of them only if the last step but one is of these kinds.
     if len(result) > 1 and result[-2][0] in "kv":
-        result.sort(key=_rank)
+        result.sort(key=_step_rank)
     return result
 
 
-def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
+def paths(fields: Fields, parent_path: Path = ()) -> Iterator[Path]:
     """Yield the path of every field; those of one level come before any deeper ones below them."""
-    steps = sorted((step for step in fields if step != SELF), key=_rank)
+    steps = sorted((step for step in fields if step != SELF), key=_step_rank)
     for step in steps:
         if is_member(fields[step]):
-            yield (*above, step)
+            yield (*parent_path, step)
     for step in steps:
-        yield from paths(fields[step], (*above, step))
+        yield from paths(fields[step], (*parent_path, step))
 
 
 @memoized  # most objects share the same path elements
-def _rank(step: str) -> tuple[int, Any]:
+def _step_rank(step: str) -> tuple[int, Any]:
     """Return a path element's sort key; keys and values compare by type, not as text."""
-    kind = _KINDS.find(step[0])
+    kind = _STEP_KINDS.find(step[0])
     if step[0] not in "kv":
         return kind, step
     try:
         decoded = orjson.loads(step[2:])
     except ValueError:  # malformed by another writer
-        return kind, (len(_ORDER), step)
+        return kind, (len(_TYPE_ORDER), step)
     if isinstance(decoded, dict):
         return kind, tuple([(key, _value_rank(decoded[key])) for key in sorted(decoded)])
     return kind, _value_rank(decoded)
 
 
 def _value_rank(value: Any) -> tuple[int, Any]:
-    rank = _ORDER.get(value.__class__)
-    return (len(_ORDER), str(value)) if rank is None else (rank, value)
+    rank = _TYPE_ORDER.get(value.__class__)
+    return (len(_TYPE_ORDER), str(value)) if rank is None else (rank, value)
 
 
 def path_text(path: Path) -> str:

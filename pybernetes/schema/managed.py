@@ -101,8 +101,8 @@ def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
     result = dict(creators)
     for manager, owned in supplied_managers.items():
         fields = owned.fields
-        for creator_fields in creators.values():
-            fields = fieldsets.difference(fields, creator_fields.fields)
+        for creator_owned in creators.values():
+            fields = fieldsets.difference(fields, creator_owned.fields)
         if manager in creators:
             result[manager] = Owned(
                 fieldsets.union(creators[manager].fields, fields), creators[manager].time
@@ -127,22 +127,22 @@ def updated(
 
     Removed fields lose their owners.
     """
-    versions = _Versions(type_, manager.api_version, convert, ignored)
-    managers = _reconcile_with_schemas(versions, old, managers)
-    comparison = versions.compare(old, new, manager.api_version)
+    converter = _VersionConverter(type_, manager.api_version, convert, ignored)
+    managers = _reconcile_with_schemas(converter, old, managers)
+    comparison = converter.compare(old, new, manager.api_version)
     assert comparison is not None
     changed = fieldsets.difference(comparison.changed, _SYSTEM_FIELDS)
     if not changed and not comparison.removed:
         return managers
-    others = {key: owned for key, owned in managers.items() if key != manager}
+    others = {other: owned for other, owned in managers.items() if other != manager}
     # An update takes fields from the others without a conflict.
-    result, _ = _take_changed_fields(versions, old, new, others, {manager.api_version: comparison})
-    before = managers.get(manager)
-    owned_fields = fieldsets.difference(before.fields, comparison.removed) if before else {}
+    result, _ = _take_changed_fields(converter, old, new, others, {manager.api_version: comparison})
+    previous = managers.get(manager)
+    owned_fields = fieldsets.difference(previous.fields, comparison.removed) if previous else {}
     if changed:
         result[manager] = Owned(fieldsets.union(owned_fields, changed), now)
-    elif before and owned_fields:
-        result[manager] = Owned(owned_fields, before.time)
+    elif previous and owned_fields:
+        result[manager] = Owned(owned_fields, previous.time)
     return capped(result)
 
 
@@ -163,8 +163,8 @@ def applied(
     Raises Conflicts unless `force`, ValueError for a list that cannot be merged.
     """
     shape = of_type(type_)
-    versions = _Versions(type_, manager.api_version, convert, ignored)
-    managers = _reconcile_with_schemas(versions, live, managers)
+    converter = _VersionConverter(type_, manager.api_version, convert, ignored)
+    managers = _reconcile_with_schemas(converter, live, managers)
     live = with_nulls(type_, without_managers(live), is_stored=True) if live else live
     config = without_managers(config)
     applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
@@ -177,16 +177,16 @@ def applied(
     previous = others.pop(previous_manager) if previous_manager is not None else None
     if previous_manager is not None and previous is not None and previous.fields:
         owners = {**others, manager: Owned(applied_fields, now)}
-        merged = _prune(versions, merged, previous_manager.api_version, previous.fields, owners)
+        merged = _prune(converter, merged, previous_manager.api_version, previous.fields, owners)
 
     # Take the changed fields from the other managers. No nulls are added to `merged` here, since
     # Kubernetes adds them only in a conversion. So an applied atomic value that omits a null counts
     # as different from the stored value, which has it.
     changes = None
     if others:
-        changes = versions.compare(live, merged, manager.api_version, adds_nulls=False)
+        changes = converter.compare(live, merged, manager.api_version, adds_nulls=False)
     result, conflicts = _take_changed_fields(
-        versions, live, merged, others, {manager.api_version: changes}
+        converter, live, merged, others, {manager.api_version: changes}
     )
     if conflicts and not force:
         raise Conflicts(conflicts)
@@ -201,14 +201,14 @@ def applied(
     return merged, result
 
 
-class _Versions:
+class _VersionConverter:
     """Converts the objects of one write to the API versions of other managers."""
 
     def __init__(
         self, type_: Type, version: str, convert: Convert | None, ignored: Fields = LEAF
     ) -> None:
         self.version = version
-        self.are_custom = type_.handling is not None
+        self.is_custom_resource = type_.handling is not None
         """Whether this is a custom resource, whose schema may have changed since the last write."""
         self._type = type_
         self._convert = convert
@@ -224,25 +224,25 @@ class _Versions:
         self, old: Json, new: Json, version: str, *, adds_nulls: bool = True
     ) -> Differences | None:
         """Return the differences between two objects in a version; None if it is not served."""
-        before = self.in_version(old, version)
-        after = self.in_version(new, version)
-        if before is None or after is None:
+        old_view = self.in_version(old, version)
+        new_view = self.in_version(new, version)
+        if old_view is None or new_view is None:
             return None
-        _, old = before
-        type_, new = after
+        _, old = old_view
+        type_, new = new_view
         old = without_managers(old)
         new = without_managers(new)
         if self._ignored.get("f:spec") == LEAF and "spec" in old:
             # The whole spec is ignored. Sharing the old one lets the comparison skip it at once.
             new = {**new, "spec": old["spec"]}
-        nulls = adds_nulls and has_nulls(type_)
+        compares_with_nulls = adds_nulls and has_nulls(type_)
         # `apply.compare` adds Go's nulls as it goes, which is cheap. That does not cover an empty
         # old object, or an empty list, which is null once it is stored.
-        if nulls and (not old or _EMPTY_LIST_MEMBER in orjson.dumps((old, new))):
+        if compares_with_nulls and (not old or _EMPTY_LIST_MEMBER in orjson.dumps((old, new))):
             old = with_nulls(type_, old, is_stored=True) if old else old
             new = with_nulls(type_, new)
-            nulls = False
-        comparison = apply.compare(of_type(type_), old, new, nulls=nulls)
+            compares_with_nulls = False
+        comparison = apply.compare(of_type(type_), old, new, nulls=compares_with_nulls)
         if not self._ignored:
             return comparison
         return Differences(
@@ -251,17 +251,19 @@ class _Versions:
         )
 
 
-def _reconcile_with_schemas(versions: _Versions, live: Json, managers: Managers) -> Managers:
+def _reconcile_with_schemas(
+    converter: _VersionConverter, live: Json, managers: Managers
+) -> Managers:
     """Return the managers with their field sets reconciled with the current schemas."""
-    if not versions.are_custom or not live:
+    if not converter.is_custom_resource or not live:
         return managers
     result = dict(managers)
     types: dict[str, Type | None] = {}
     for manager, owned in managers.items():
         version = manager.api_version
         if version not in types:
-            view = versions.in_version(live, version)
-            types[version] = None if view is None else view[0]
+            converted = converter.in_version(live, version)
+            types[version], _ = converted or (None, None)
         type_ = types[version]
         if type_ is None:
             continue
@@ -272,23 +274,25 @@ def _reconcile_with_schemas(versions: _Versions, live: Json, managers: Managers)
 
 
 def _take_changed_fields(
-    versions: _Versions,
+    converter: _VersionConverter,
     old: Json,
     new: Json,
     managers: Managers,
-    differences: dict[str, Differences | None],
+    differences_by_version: dict[str, Differences | None],
 ) -> tuple[Managers, list[Conflict]]:
     """Return the fields that managers keep after a write, and the conflicts that it causes.
 
-    `differences` caches the changes by version and is extended in place. Managers of versions that
-    are no longer served are dropped.
+    `differences_by_version` is a cache, which is extended in place. Managers of versions that are
+    no longer served are dropped.
     """
     result: Managers = {}
     conflicts: list[Conflict] = []
     for manager, owned in managers.items():
-        if manager.api_version not in differences:
-            differences[manager.api_version] = versions.compare(old, new, manager.api_version)
-        comparison = differences[manager.api_version]
+        if manager.api_version not in differences_by_version:
+            differences_by_version[manager.api_version] = converter.compare(
+                old, new, manager.api_version
+            )
+        comparison = differences_by_version[manager.api_version]
         if comparison is None:
             continue
         lost = fieldsets.intersection(owned.fields, comparison.changed)
@@ -301,7 +305,7 @@ def _take_changed_fields(
 
 
 def _prune(
-    versions: _Versions, merged: Json, version: str, last_applied: Fields, owners: Managers
+    converter: _VersionConverter, merged: Json, version: str, last_applied: Fields, owners: Managers
 ) -> Json:
     """Remove the fields that a manager previously applied and no manager owns any more.
 
@@ -309,7 +313,7 @@ def _prune(
     `owners` are all managers, including this one with its new fields. A field that nobody has
     ever owned remains.
     """
-    view = versions.in_version(merged, version)
+    view = converter.in_version(merged, version)
     if view is None:
         return merged
     by_version = _owned_by_version(owners, first_version=version)
@@ -319,10 +323,10 @@ def _prune(
     shape = of_type(type_)
     # On a trial copy, remove all previous fields, and add back those that have an owner.
     last_applied = apply.with_parents(shape, last_applied)
-    pruned = apply.remove(shape, tree, last_applied) or {}
+    trial = apply.remove(shape, tree, last_applied) or {}
     for owner_version, fields in by_version.items():
-        pruned = _add_back_owned(versions, merged, pruned, owner_version, fields)
-    remaining = versions.in_version(pruned, version)
+        trial = _add_back_owned(converter, merged, trial, owner_version, fields)
+    remaining = converter.in_version(trial, version)
     assert remaining is not None
     _, remaining_tree = remaining
     # Prune from the real object only the previous fields that the trial copy lacks.
@@ -330,7 +334,7 @@ def _prune(
         _fields_with_parents(type_, tree), _fields_with_parents(type_, remaining_tree)
     )
     pruned = apply.remove(shape, tree, fieldsets.intersection(removed, last_applied)) or {}
-    converted = versions.in_version(pruned, versions.version)
+    converted = converter.in_version(pruned, converter.version)
     if converted is None:
         return merged
     _, result = converted
@@ -347,21 +351,21 @@ def _owned_by_version(owners: Managers, first_version: str) -> dict[str, Fields]
 
 
 def _add_back_owned(
-    versions: _Versions, merged: Json, pruned: Json, version: str, fields: Fields
+    converter: _VersionConverter, merged: Json, pruned: Json, version: str, fields: Fields
 ) -> Json:
     """Add back to a pruned object the fields that the managers of a version own."""
-    full = versions.in_version(merged, version)
-    rest = versions.in_version(pruned, version)
-    if full is None or rest is None:
+    merged_view = converter.in_version(merged, version)
+    pruned_view = converter.in_version(pruned, version)
+    if merged_view is None or pruned_view is None:
         return pruned
-    type_, tree = full
+    type_, merged_tree = merged_view
     shape = of_type(type_)
-    _, pruned_tree = rest
+    _, pruned_tree = pruned_view
     kept = fieldsets.union(
         _fields_with_parents(type_, pruned_tree), apply.with_parents(shape, fields)
     )
-    unwanted = fieldsets.difference(_fields_with_parents(type_, tree), kept)
-    return apply.remove(shape, tree, unwanted) or {}
+    unwanted = fieldsets.difference(_fields_with_parents(type_, merged_tree), kept)
+    return apply.remove(shape, merged_tree, unwanted) or {}
 
 
 def _fields_with_parents(type_: Type, tree: Json) -> Fields:

@@ -14,12 +14,8 @@ It may still contain nulls and directives where Kubernetes leaves them too; sche
 handles those later.
 
 Merging a list has two steps: combining the items, and ordering them. A `MergeKey` identifies items
-by their merge key, or by their whole value if the key is "". `split(a, b)` divides `a` into the
-items that are also in `b`, and the others. `interleaved` puts the first group in the requested
-order, and places the others between them according to their previous order. `places` maps each key
-to the index of its first item.
-
-`Type` and `Field` come from the schema. `Field.patch` has the field's patch strategies.
+by their merge key, or by their whole value if the key is "". `interleaved` puts some items in the
+requested order, and places the others between them according to their previous order.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
@@ -30,7 +26,7 @@ from pybernetes.machinery.json_values import without_nulls
 from pybernetes.machinery.resource import Json
 
 from . import golang
-from .merge_lists import MergeKey, check_order, interleaved, kind_of
+from .merge_lists import MergeKey, check_order, interleaved, require_common_type
 from .types import Field, Type
 
 _PATCH: Final = "$patch"
@@ -84,8 +80,8 @@ def _delete_from(merged: Json, name: str, items: Any) -> None:
     if items is None:
         merged.pop(name, None)
     elif isinstance(old, list) and isinstance(items, list) and (old or items):
-        kind_of(old, items)  # raises for items of mixed types
-        _, merged[name] = MergeKey("").split(old, items)
+        require_common_type(old, items)
+        _, merged[name] = MergeKey("").partition_by_presence(old, items)
 
 
 def _directive_field(key: str, directive: str, description: str) -> str:
@@ -125,14 +121,14 @@ def _field(type_: Type | None, key: str) -> Field:
 def _merge_member(field: Field, old: Any, value: Any) -> Any:
     """Merge an object or list that is present in both the current tree and the patch."""
     if value.__class__ is list:
-        if _MERGE not in field.patch:
+        if _MERGE not in field.patch_strategies:
             return value
         merged, _ = _merge_list(field, old, value)
         return merged
-    if _REPLACE in field.patch:
+    if _REPLACE in field.patch_strategies:
         return value
-    # A field that is not `single` is a map here, and its members have no schema.
-    return _merge_object(field.type if field.single else None, old, value)
+    # The members of a map have no schema.
+    return _merge_object(field.type if field.is_single else None, old, value)
 
 
 def _copy_retained_keys(current: Json, patch: Json) -> Json:
@@ -149,33 +145,33 @@ def _copy_retained_keys(current: Json, patch: Json) -> Json:
     return {key: value for key, value in current.items() if key in retained_keys}
 
 
-def _apply_element_order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
+def _apply_element_order(type_: Type | None, merged: Json, patch: Json, directive_key: str) -> str:
     """Merge and reorder the list of a $setElementOrder directive; return its field name.
 
     Returns "" if there is no such list.
     """
-    order = _require_list(patch[key])
-    name = _directive_field(key, _SET_ORDER, "setElementOrder list")
+    order = _require_list(patch[directive_key])
+    name = _directive_field(directive_key, _SET_ORDER, "setElementOrder list")
     current = None if merged.get(name) is None else _require_list(merged[name])
-    items = _require_list(patch[name]) if name in patch else None
+    patch_items = _require_list(patch[name]) if name in patch else None
     field = _field(type_, name)
     merge_key = MergeKey(field.merge_key)
-    check_order(merge_key, items or [], order)
-    if current is None and items is None:
+    check_order(merge_key, patch_items or [], order)
+    if current is None and patch_items is None:
         return ""
-    if items is None:
+    if patch_items is None:
         combined = current or []
         previous_order = current or []
     elif current is None:
-        combined = _without_directives(items)
+        combined = _without_directives(patch_items)
         previous_order = []
-    elif _MERGE in field.patch:
-        combined, previous_order = _merge_list(field, current, items)
+    elif _MERGE in field.patch_strategies:
+        combined, previous_order = _merge_list(field, current, patch_items)
     else:
-        combined = items
+        combined = patch_items
         previous_order = current
-    items_in_order, others = merge_key.split(combined, order)
-    kind_of(current or [], items or [])  # raises for items of mixed types
+    items_in_order, others = merge_key.partition_by_presence(combined, order)
+    require_common_type(current or [], patch_items or [])
     merged[name] = interleaved(merge_key, items_in_order, others, order, previous_order)
     return name
 
@@ -198,33 +194,33 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     if not current and not patch:
         return current, current
     merge_key = MergeKey(field.merge_key)
-    if kind_of(current, patch) is not dict:
+    if require_common_type(current, patch) is not dict:
         return _merge_scalars(merge_key, current, patch), current
     items = _plain_items(merge_key, patch)
-    deleted_keys = {merge_key.key(item) for item in patch if merge_key.is_deletion(item)}
+    deleted_keys = {merge_key.identity_of(item) for item in patch if merge_key.is_deletion(item)}
     remaining = merge_key.without(current, deleted_keys)
     if any(item.get(_PATCH) == _REPLACE for item in patch):
         return interleaved(merge_key, [], others=items, order=[], current=items), remaining
     merged = list(remaining)
-    positions = merge_key.places(remaining)
+    positions = merge_key.first_positions(remaining)
     for item in items:
-        index = positions.setdefault(merge_key.key(item), len(merged))
+        index = positions.setdefault(merge_key.identity_of(item), len(merged))
         if index == len(merged):  # its key is new
             merged.append(item)
         else:
             merged[index] = _merge_object(field.type, merged[index], item)
     overwritten_current = [*merged[: len(current)], *current[len(merged) :]]
-    patched, others = merge_key.split(merged, items)
+    patched, others = merge_key.partition_by_presence(merged, items)
     ordered = interleaved(merge_key, patched, others, order=items, current=remaining)
     return ordered, overwritten_current
 
 
 def _merge_scalars(merge_key: MergeKey, current: list[Any], patch: list[Any]) -> list[Any]:
     """Return the union of two lists of scalars, without duplicates."""
-    _, added = merge_key.split(patch, current)
+    _, added = merge_key.partition_by_presence(patch, current)
     combined = [*current, *added]
-    unique = [combined[index] for index in merge_key.places(combined).values()]
-    patched, others = merge_key.split(unique, patch)
+    unique = [combined[index] for index in merge_key.first_positions(combined).values()]
+    patched, others = merge_key.partition_by_presence(unique, patch)
     return interleaved(merge_key, patched, others, order=patch, current=current)
 
 
@@ -237,7 +233,7 @@ def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
         if directive not in (_REPLACE, _DELETE):
             raise _unknown_directive(item)
         if directive == _DELETE:
-            merge_key.key(item)  # raises for an item without the merge key
+            merge_key.identity_of(item)  # raises for an item without the merge key
     return [item for item in patch if _PATCH not in item]
 
 

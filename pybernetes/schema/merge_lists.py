@@ -27,7 +27,7 @@ class MergeKey:
         """`member` is the field that is the merge key, such as "name"; empty if there is none."""
         self._member = member
 
-    def key(self, item: Any) -> Hashable:
+    def identity_of(self, item: Any) -> Hashable:
         """Return an item's identity. Raises ValueError if it lacks the merge key."""
         if not self._member:
             return _comparable(item)
@@ -37,28 +37,32 @@ class MergeKey:
             )
         return _comparable(item[self._member])
 
-    def places(self, items: Iterable[Any]) -> dict[Hashable, int]:
+    def first_positions(self, items: Iterable[Any]) -> dict[Hashable, int]:
         """Return the index of the first item with each key, skipping items without one."""
         positions: dict[Hashable, int] = {}
         for index, item in enumerate(items):
             if not self._member or self._member in _require_object(item):
-                positions.setdefault(self.key(item), index)
+                positions.setdefault(self.identity_of(item), index)
         return positions
 
-    def split(self, items: list[Any], ordered_items: list[Any]) -> tuple[list[Any], list[Any]]:
-        """Partition items into those whose key is in `ordered_items`, and the rest."""
-        positions = self.places(ordered_items)
+    def partition_by_presence(
+        self, items: list[Any], reference: list[Any]
+    ) -> tuple[list[Any], list[Any]]:
+        """Partition items into those whose key is in `reference`, and the rest."""
+        positions = self.first_positions(reference)
         inside: list[Any] = []
         outside: list[Any] = []
         for item in items:
-            (inside if self.key(item) in positions else outside).append(item)
+            (inside if self.identity_of(item) in positions else outside).append(item)
         return inside, outside
 
     def without(self, items: list[Any], keys: set[Hashable]) -> list[Any]:
         """Return the items whose key is not in `keys`."""
         if not keys:
             return items
-        return [item for item in items if self._member not in item or self.key(item) not in keys]
+        return [
+            item for item in items if self._member not in item or self.identity_of(item) not in keys
+        ]
 
     def is_deletion(self, item: Any) -> bool:
         """Return whether an item is a `$patch: delete` directive."""
@@ -79,15 +83,15 @@ def _comparable(value: Any) -> Hashable:
     return value.__class__, value
 
 
-def kind_of(*lists: list[Any]) -> Any:
+def require_common_type(*lists: list[Any]) -> Any:
     """Return the common type of all items. Raises ValueError if it is mixed or there are none."""
-    kinds = {item.__class__: None for items in lists for item in items}
-    if not kinds:
+    item_types = {item.__class__: None for items in lists for item in items}
+    if not item_types:
         raise ValueError("no elements in any of the given slices")
-    first = next(iter(kinds))
+    first = next(iter(item_types))
     if first is list:
         raise ListsOfListsError("lists of lists are not supported")
-    if len(kinds) > 1:
+    if len(item_types) > 1:
         raise ValueError(f"list element types are not identical: {golang.text(list(lists))}")
     return first
 
@@ -111,7 +115,7 @@ def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None
             index += 1
         if index == len(kept_items):
             return
-        if merge_key.key(kept_items[index]) == merge_key.key(expected):
+        if merge_key.identity_of(kept_items[index]) == merge_key.identity_of(expected):
             index += 1
     if index < len(kept_items):
         raise ValueError(
@@ -134,15 +138,15 @@ def interleaved(
     item in `current`. So the current list [a, b, c] and the order [c, a] give [b, c, a].
     """
     for item in (*order, *current):
-        merge_key.key(item)  # raises for an item without the merge key
-    positions = merge_key.places(current)
-    ordered_items = _sorted(merge_key, ordered_items, merge_key.places(order))
-    others = _sorted(merge_key, others, positions)
+        merge_key.identity_of(item)  # raises for an item without the merge key
+    current_positions = merge_key.first_positions(current)
+    ordered_items = _sorted(merge_key, ordered_items, merge_key.first_positions(order))
+    others = _sorted(merge_key, others, current_positions)
     result: list[Any] = []
     next_other = next_ordered = 0
     while next_other < len(others) and next_ordered < len(ordered_items):
-        other_position = positions.get(merge_key.key(others[next_other]))
-        ordered_position = positions.get(merge_key.key(ordered_items[next_ordered]))
+        other_position = current_positions.get(merge_key.identity_of(others[next_other]))
+        ordered_position = current_positions.get(merge_key.identity_of(ordered_items[next_ordered]))
         if (
             other_position is not None
             and ordered_position is not None
@@ -162,6 +166,6 @@ def _sorted(merge_key: MergeKey, items: list[Any], positions: dict[Hashable, int
         items,
         key=lambda item: (
             merge_key.is_deletion(item),
-            positions.get(merge_key.key(item), len(positions)),
+            positions.get(merge_key.identity_of(item), len(positions)),
         ),
     )

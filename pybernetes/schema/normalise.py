@@ -13,13 +13,8 @@ For a container, `{"name": "a", "args": [], "workingDir": "", "colour": "red"}` 
 `workingDir`, which are empty, and `colour`, which is a problem. It gains `"resources": {}`, since
 Go always writes that struct.
 
-These attributes of the schema (types.py) say how Go treats a value:
-
-- `field.presence`: it is a pointer, so a zero value differs from an absent one.
-- `field.keep`: it lacks `omitempty`, so it is written even when empty.
-- `field.value`: it is a struct and not a pointer to one, so it always exists.
-- `field.json` is the field's key. `type_.json` names a special JSON form, such as "quantity".
-- `field.single`: it is neither a list nor a map. `field.type` is None for a plain scalar.
+`field.json` is a field's key, and `field.type` is None for a plain scalar. `type_.json` names a
+special JSON form, such as "quantity".
 
 This runs for each field of each write. Hence the inlined cases, and `__class__ is` for type checks.
 """
@@ -44,7 +39,7 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     """
     if type_.handling is not None:  # a custom resource
         return type_.handling.normalise(tree)
-    pending_problems: list[_PendingProblem] = []
+    problems: list[_PendingProblem] = []
     skipped = {name: tree[name] for name in unchanged}
     # Many objects have equal specs, such as a ReplicaSet's pods, so normalised specs are cached.
     spec_key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in skipped else None
@@ -54,15 +49,15 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     # An empty placeholder costs little to walk, and keeps the member's position.
     for name in skipped:
         tree[name] = {}
-    _normaliser(type_)(tree, pending_problems)
+    _normaliser(type_)(tree, problems)
     if skipped:
         tree.update(skipped)
-    if spec_key is not None and not pending_problems:
+    if spec_key is not None and not problems:
         _SPECS.add(spec_key, tree["spec"])
-    if not pending_problems:
+    if not problems:
         return []
-    pending_problems.sort(key=lambda problem: not problem.aborts_decoding)
-    return [problem.finish(type_.short_name) for problem in pending_problems]
+    problems.sort(key=lambda problem: not problem.aborts_decoding)
+    return [problem.finish(type_.short_name) for problem in problems]
 
 
 _SPECS: Final = SpecCache()
@@ -71,7 +66,7 @@ _SPECS: Final = SpecCache()
 class _PendingProblem:
     """A problem under construction: each enclosing level prepends to its path."""
 
-    __slots__ = ("aborts_decoding", "code", "detail", "expected", "fields", "path", "struct")
+    __slots__ = ("aborts_decoding", "code", "detail", "expected", "go_path", "path", "struct_name")
 
     def __init__(self, path: str, code: Literal["unknown", "type", "format"], detail: str) -> None:
         self.path = path
@@ -80,9 +75,9 @@ class _PendingProblem:
         """The message of a format problem, or the JSON type of a value of the wrong type."""
         self.expected = ""
         """The Go type that was expected, for a value of the wrong type."""
-        self.struct = ""
+        self.struct_name = ""
         """The name of the innermost struct around the problem."""
-        self.fields: list[str] = []
+        self.go_path: list[str] = []
         """The path as Go reports it: without indexes and keys, innermost first."""
         self.aborts_decoding = False
         """Whether Go's decoder aborts here, and reports this instead of earlier errors."""
@@ -93,7 +88,7 @@ class _PendingProblem:
             return Problem(self.path, "unknown", f'unknown field "{self.path}"')
         if self.code == "format":
             return Problem(self.path, "format", self.detail)
-        field_path = ".".join([self.struct or root, *reversed(self.fields)])
+        field_path = ".".join([self.struct_name or root, *reversed(self.go_path)])
         message = (
             f"json: cannot unmarshal {self.detail} into Go struct field {field_path}"
             f" of type {self.expected}"
@@ -121,18 +116,18 @@ _MAGNITUDE_BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 
 
 def _prepend_path(
-    pending_problems: list[_PendingProblem], start: int, part: str, struct: str = ""
+    problems: list[_PendingProblem], start: int, part: str, struct_name: str = ""
 ) -> None:
     """Prepend `part` to the paths of the problems from index `start` on.
 
-    If `part` is a field, `struct` names its Go struct. It is empty for a list index or a map key.
+    If `part` is a field, `struct_name` names its Go struct. It is empty for an index or a key.
     """
-    for problem in pending_problems[start:]:
+    for problem in problems[start:]:
         separator = "." if problem.path and problem.path[0] != "[" else ""
         problem.path = f"{part}{separator}{problem.path}"
-        if struct:
-            problem.struct = problem.struct or struct
-            problem.fields.append(part)
+        if struct_name:
+            problem.struct_name = problem.struct_name or struct_name
+            problem.go_path.append(part)
 
 
 def _wrong_type(value: Any, expected: str) -> _PendingProblem:
@@ -153,51 +148,58 @@ def _wrong_type(value: Any, expected: str) -> _PendingProblem:
 def _normaliser(type_: Type) -> _Handler:
     """Return a type's normaliser; its tables are filled on the first call, so types may recurse."""
     if type_.json.startswith(SCHEMA_OR):
-        return _schema_or_else(type_)
+        return _schema_or_normaliser(type_)
     if type_.json:
         return _form_handler(
             scalars.CANONICAL[type_.json], aborts_decoding=type_.json in scalars.CUSTOM_UNMARSHALED
         )
     # Fast path: most fields are strings, so they are checked inline.
-    droppable: set[str] = set()  # string fields that are dropped when empty
-    keep_empty: set[str] = set()  # string fields that are kept when empty
+    strings_dropped_if_empty: set[str] = set()
+    strings_kept_if_empty: set[str] = set()
     handlers: dict[str, _Handler] = {}
     defaults: list[tuple[str, Any]] = []
     default_factories: list[tuple[str, Callable[[], Any]]] = []
     is_ready = False
-    name = type_.short_name
+    struct_name = type_.short_name
     package = type_.version or "v1"
 
-    def run(tree: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(tree: Any, problems: list[_PendingProblem]) -> Any:
         nonlocal is_ready
         if not is_ready:
-            _fill_tables(type_, droppable, keep_empty, handlers, defaults, default_factories)
+            _fill_tables(
+                type_,
+                strings_dropped_if_empty,
+                strings_kept_if_empty,
+                handlers,
+                defaults,
+                default_factories,
+            )
             is_ready = True
         if tree.__class__ is not dict:
-            pending_problems.append(_wrong_type(tree, f"{package}.{name}"))
+            problems.append(_wrong_type(tree, f"{package}.{struct_name}"))
             return tree
         dropped_keys: list[str] | None = None
         # A branch that keeps the member ends with `continue`; the others drop it.
         for key, value in tree.items():
-            if key in droppable:
+            if key in strings_dropped_if_empty:
                 if value.__class__ is str and value:
                     continue
                 if value is not None and value != "":
-                    _add_wrong_string(pending_problems, key, value, name)
+                    _add_wrong_string(problems, key, value, struct_name)
                     continue
-            elif key in keep_empty:
+            elif key in strings_kept_if_empty:
                 if value.__class__ is str:
                     continue
                 if value is not None:
-                    _add_wrong_string(pending_problems, key, value, name)
+                    _add_wrong_string(problems, key, value, struct_name)
                     continue
             elif (handle := handlers.get(key)) is None:
-                pending_problems.append(_PendingProblem(key, "unknown", ""))
+                problems.append(_PendingProblem(key, "unknown", ""))
             elif value is not None:
-                before = len(pending_problems)
-                new = handle(value, pending_problems)
-                if len(pending_problems) != before:
-                    _prepend_path(pending_problems, before, key, name)
+                problems_before = len(problems)
+                new = handle(value, problems)
+                if len(problems) != problems_before:
+                    _prepend_path(problems, problems_before, key, struct_name)
                 if new is value:
                     continue
                 if new is not _DROP:
@@ -212,22 +214,22 @@ def _normaliser(type_: Type) -> _Handler:
         for key, default in defaults:
             if key not in tree:
                 tree[key] = default
-        for key, maker in default_factories:
+        for key, factory in default_factories:
             if key not in tree:
-                tree[key] = maker()
+                tree[key] = factory()
         return tree
 
     return run
 
 
-def _schema_or_else(type_: Type) -> _Handler:
+def _schema_or_normaliser(type_: Type) -> _Handler:
     """Return the normaliser for a JSON schema, or its boolean or list alternative."""
     schema = next(field.type for field in type_.own_fields if field.type is not None)
     normalise_schema = _normaliser(schema)
 
-    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[_PendingProblem]) -> Any:
         if value.__class__ is dict:
-            return normalise_schema(value, pending_problems)
+            return normalise_schema(value, problems)
         if type_.json == "schema_or_bool":
             is_valid = value.__class__ is bool
         elif type_.json == "schema_or_strings":
@@ -236,77 +238,83 @@ def _schema_or_else(type_: Type) -> _Handler:
             is_valid = value.__class__ is list
             if is_valid:
                 for index, item in enumerate(value):
-                    before = len(pending_problems)
-                    normalise_schema(item, pending_problems)
-                    _prepend_path(pending_problems, before, f"[{index}]")
+                    problems_before = len(problems)
+                    normalise_schema(item, problems)
+                    _prepend_path(problems, problems_before, f"[{index}]")
         if not is_valid:
-            pending_problems.append(_wrong_type(value, f"v1.{type_.short_name}"))
+            problems.append(_wrong_type(value, f"v1.{type_.short_name}"))
         return value
 
     return run
 
 
 def _add_wrong_string(
-    pending_problems: list[_PendingProblem], key: str, value: Any, struct: str
+    problems: list[_PendingProblem], key: str, value: Any, struct_name: str
 ) -> None:
-    before = len(pending_problems)
-    pending_problems.append(_wrong_type(value, "string"))
-    _prepend_path(pending_problems, before, key, struct)
+    problems_before = len(problems)
+    problems.append(_wrong_type(value, "string"))
+    _prepend_path(problems, problems_before, key, struct_name)
 
 
 def _fill_tables(
     type_: Type,
-    droppable: set[str],
-    keep_empty: set[str],
+    strings_dropped_if_empty: set[str],
+    strings_kept_if_empty: set[str],
     handlers: dict[str, _Handler],
     defaults: list[tuple[str, Any]],
     default_factories: list[tuple[str, Callable[[], Any]]],
 ) -> None:
     """Sort a type's fields into the lookup tables of its normaliser."""
     for field in type_.fields.values():
-        if field.single and field.scalar is Scalar.STRING:
-            (droppable if _drops_zero(field) else keep_empty).add(field.json)
+        if field.is_single and field.scalar is Scalar.STRING:
+            (strings_dropped_if_empty if _drops_zero(field) else strings_kept_if_empty).add(
+                field.json
+            )
         else:
             handlers[field.json] = _field_handler(field)
         default = _default(field)
         if default is ABSENT:
-            if field.value and field.type is not None and not field.type.json:
-                default_factories.append((field.json, _empty_maker(field.type)))
+            if field.is_struct_by_value and field.type is not None and not field.type.json:
+                default_factories.append((field.json, _empty_factory(field.type)))
         elif default.__class__ in (dict, list):
-            default_factories.append((field.json, _default_maker(field, default)))
+            default_factories.append((field.json, _default_factory(field, default)))
         else:
             defaults.append((field.json, default))
 
 
 def _drops_zero(field: Field) -> bool:
     """Whether the field's zero value is removed: Go omits it, or a default takes its place."""
-    return not field.presence and (not field.keep or _default(field) != ZERO.get(field.scalar))
+    return not field.has_presence and (
+        not field.keeps_empty or _default(field) != ZERO.get(field.scalar)
+    )
 
 
 def _default(field: Field) -> Any:
     """The default of an absent field, or ABSENT."""
     zero = ZERO.get(field.scalar)
     # A declared default applies, unless it is a zero value that Go would omit.
-    if field.default is not ABSENT and (field.presence or field.keep or field.default != zero):
+    if field.default is not ABSENT and (
+        field.has_presence or field.keeps_empty or field.default != zero
+    ):
         return field.default
-    if not field.single:
+    if not field.is_single:
         return ABSENT
     # Otherwise, a field that Go always writes gets its zero value.
-    if field.value and field.type is not None:
+    if field.is_struct_by_value and field.type is not None:
         return scalars.ZERO.get(field.type.json, ABSENT)
-    if field.keep and not field.presence:
+    if field.keeps_empty and not field.has_presence:
         return zero
     return ABSENT
 
 
-def _empty_maker(type_: Type) -> Callable[[], Any]:
+def _empty_factory(type_: Type) -> Callable[[], Any]:
     def make() -> Any:
         return _normaliser(type_)({}, [])
 
     return make
 
 
-def _default_maker(field: Field, default: Any) -> Callable[[], Any]:
+def _default_factory(field: Field, default: Any) -> Callable[[], Any]:
     """A factory of fresh, normalised copies of an object or list default."""
 
     def make() -> Any:
@@ -319,22 +327,22 @@ def _default_maker(field: Field, default: Any) -> Callable[[], Any]:
 
 def _field_handler(field: Field) -> _Handler:
     handle_item = _item_handler(field)
-    keeps_empty = field.keep
+    keeps_empty = field.keeps_empty
     if field.map:
         return _map_handler(field, handle_item)
     if field.repeated:
         if field.scalar is Scalar.STRING:
             return _string_list_handler(keeps_empty)
-        return _list_handler(handle_item, _zero_maker(field), keeps_empty, _go_name(field))
+        return _list_handler(handle_item, _zero_factory(field), keeps_empty, _go_name(field))
     if field.scalar is Scalar.MESSAGE:
         return handle_item
     if not _drops_zero(field):
         return handle_item
 
-    def scalar(value: Any, pending_problems: list[_PendingProblem]) -> Any:
-        return handle_item(value, pending_problems) or _DROP
+    def drop_if_zero(value: Any, problems: list[_PendingProblem]) -> Any:
+        return handle_item(value, problems) or _DROP
 
-    return scalar
+    return drop_if_zero
 
 
 def _go_name(field: Field) -> str:
@@ -356,13 +364,13 @@ def _item_handler(field: Field) -> _Handler:
     if field.scalar in _MAGNITUDE_BITS:
         return _integer_handler(field.scalar)
     if field.scalar is Scalar.DOUBLE:
-        return _double
-    python = _PYTHON_TYPES[field.scalar]
+        return _check_double
+    python_type = _PYTHON_TYPES[field.scalar]
     go_name = _GO_NAMES[field.scalar]
 
-    def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
-        if value.__class__ is not python:
-            pending_problems.append(_wrong_type(value, go_name))
+    def check(value: Any, problems: list[_PendingProblem]) -> Any:
+        if value.__class__ is not python_type:
+            problems.append(_wrong_type(value, go_name))
         return value
 
     return check
@@ -373,64 +381,64 @@ def _integer_handler(scalar: Scalar) -> _Handler:
     low = -high
     go_name = _GO_NAMES[scalar]
 
-    def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def check(value: Any, problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not int:
             if value.__class__ is not float or not value.is_integer():
-                pending_problems.append(_wrong_type(value, go_name))
+                problems.append(_wrong_type(value, go_name))
                 return value
             value = int(value)
         if not low <= value < high:
-            pending_problems.append(_wrong_type(value, go_name))
+            problems.append(_wrong_type(value, go_name))
         return value
 
     return check
 
 
-def _double(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+def _check_double(value: Any, problems: list[_PendingProblem]) -> Any:
     if value.__class__ is not float and value.__class__ is not int:
-        pending_problems.append(_wrong_type(value, _GO_NAMES[Scalar.DOUBLE]))
+        problems.append(_wrong_type(value, _GO_NAMES[Scalar.DOUBLE]))
     return value
 
 
 def _form_handler(canonical: Callable[[Any], Any], *, aborts_decoding: bool = False) -> _Handler:
     """Return the handler of a value with a special JSON form, such as a quantity or a time."""
 
-    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[_PendingProblem]) -> Any:
         try:
             result = canonical(value)
         except scalars.NotOfType as error:
-            pending_problems.append(_wrong_type(value, str(error)))
+            problems.append(_wrong_type(value, str(error)))
         except ValueError as error:
-            pending_problems.append(_PendingProblem("", "format", str(error)))
+            problems.append(_PendingProblem("", "format", str(error)))
         else:
             return _DROP if result is None else result
-        pending_problems[-1].aborts_decoding = aborts_decoding
+        problems[-1].aborts_decoding = aborts_decoding
         return value
 
     return run
 
 
-def _zero_maker(field: Field) -> Callable[[], Any]:
+def _zero_factory(field: Field) -> Callable[[], Any]:
     """A factory of the zero value that replaces a null in a list or a map."""
     if field.type is None:
         return lambda: ZERO[field.scalar]
     type_ = field.type
     if type_.json:
         return lambda: scalars.ZERO.get(type_.json)
-    return _empty_maker(type_)
+    return _empty_factory(type_)
 
 
 def _string_list_handler(keeps_empty: bool) -> _Handler:
-    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
-            pending_problems.append(_wrong_type(value, "[]string"))
+            problems.append(_wrong_type(value, "[]string"))
         elif value:
             for index, item in enumerate(value):
                 if item.__class__ is not str:
                     if item is None:
                         value[index] = ""
                     else:
-                        _add_wrong_string(pending_problems, f"[{index}]", item, struct="")
+                        _add_wrong_string(problems, f"[{index}]", item, struct_name="")
         elif not keeps_empty:
             return _DROP
         return value
@@ -439,47 +447,47 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
 
 
 def _list_handler(
-    handle_item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go_name: str
+    handle_item: _Handler, make_zero: Callable[[], Any], keeps_empty: bool, go_name: str
 ) -> _Handler:
-    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
-            pending_problems.append(_wrong_type(value, f"[]{go_name}"))
+            problems.append(_wrong_type(value, f"[]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
         for index, old in enumerate(value):
-            before = len(pending_problems)
-            new = zero() if old is None else handle_item(old, pending_problems)
+            problems_before = len(problems)
+            new = make_zero() if old is None else handle_item(old, problems)
             if new is not old:
                 value[index] = new
-            if len(pending_problems) != before:
-                _prepend_path(pending_problems, before, f"[{index}]")
+            if len(problems) != problems_before:
+                _prepend_path(problems, problems_before, f"[{index}]")
         return value
 
     return run
 
 
 def _map_handler(field: Field, handle_item: _Handler) -> _Handler:
-    zero = _zero_maker(field)
-    keeps_empty = field.keep
+    make_zero = _zero_factory(field)
+    keeps_empty = field.keeps_empty
     go_name = _go_name(field)
-    plain = _PYTHON_TYPES.get(field.scalar)  # values of this class need no change
+    unchanged_class = _PYTHON_TYPES.get(field.scalar)
 
-    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not dict:
-            pending_problems.append(_wrong_type(value, f"map[string]{go_name}"))
+            problems.append(_wrong_type(value, f"map[string]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
         for key, old in value.items():
-            if old.__class__ is plain:
+            if old.__class__ is unchanged_class:
                 continue
-            before = len(pending_problems)
-            new = zero() if old is None else handle_item(old, pending_problems)
+            problems_before = len(problems)
+            new = make_zero() if old is None else handle_item(old, problems)
             if new is not old:
                 value[key] = new
-            if len(pending_problems) != before:
-                _prepend_path(pending_problems, before, key)
+            if len(problems) != problems_before:
+                _prepend_path(problems, problems_before, key)
         return value
 
     return run

@@ -49,8 +49,8 @@ def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
     """Like `with_nulls`, but for encoded JSON, and four times faster than parsing it first."""
     if not has_nulls(type_):
         return raw
-    # The fast way is a round trip through the class from `_struct`. It cannot turn the empty lists
-    # of a stored object into nulls.
+    # The fast way is a round trip through `_null_adding_struct`. It cannot turn the empty lists of
+    # a stored object into nulls.
     if not is_stored or b":[]" not in raw:
         with suppress(msgspec.ValidationError):  # a stored object that does not fit the schema
             encoded = _ENCODER.encode(_decoder(type_).decode(raw))
@@ -66,12 +66,10 @@ def has_nulls(type_: Type) -> bool:
 
 def _is_nullable(field: Field) -> bool:
     """Whether Go writes null for the field when it is unset."""
-    is_struct_by_value = field.value
-    if is_struct_by_value and field.type is not None:
+    if field.is_struct_by_value and field.type is not None:
         return field.type.json in _NULL_WHEN_ZERO
-    lacks_omitempty = field.keep
-    is_pointer_or_collection = field.presence or not field.single
-    return lacks_omitempty and is_pointer_or_collection
+    is_pointer_or_collection = field.has_presence or not field.is_single
+    return field.keeps_empty and is_pointer_or_collection
 
 
 @cache
@@ -116,11 +114,11 @@ def _copy_with_nulls(type_: Type, tree: Any, is_stored: bool) -> Any:
 
 @cache
 def _decoder(type_: Type) -> msgspec.json.Decoder[Any]:
-    return msgspec.json.Decoder(_struct(type_))
+    return msgspec.json.Decoder(_null_adding_struct(type_))
 
 
 @cache
-def _struct(type_: Type) -> Any:
+def _null_adding_struct(type_: Type) -> Any:
     """Return a Struct class whose round trip adds the nulls: nullable fields default to None.
 
     Only the values on the way to a nullable field are parsed; the others stay raw JSON.
@@ -132,7 +130,7 @@ def _struct(type_: Type) -> Any:
     for field in kind_first:
         annotation: Any = msgspec.Raw
         if field in child_types:
-            annotation = _struct(child_types[field])
+            annotation = _null_adding_struct(child_types[field])
             if field.repeated:
                 annotation = list[annotation]
             elif field.map:

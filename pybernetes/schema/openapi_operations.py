@@ -109,7 +109,7 @@ class _PathBuilder:
     """Builds the paths of one resource.
 
     An operation's ID joins its verb, group, scope, kind and suffix, as in
-    `readAppsV1NamespacedDeploymentScale`. `common` parameters apply to all operations of a path.
+    `readAppsV1NamespacedDeploymentScale`.
     """
 
     def __init__(self, scheme: Scheme, resource_type: ResourceType) -> None:
@@ -121,33 +121,33 @@ class _PathBuilder:
         self._scope = "Namespaced" if resource.namespaced else ""
         self._scope_parameters = (parameters.NAMESPACE,) if resource.namespaced else ()
         self._root = f"/{root(resource.group, resource.version)}/"
-        middle = "namespaces/{namespace}/" if resource.namespaced else ""
-        self._collection = f"{middle}{resource.plural}"
+        namespace_prefix = "namespaces/{namespace}/" if resource.namespaced else ""
+        self._collection = f"{namespace_prefix}{resource.plural}"
 
     def paths(self) -> Iterator[Path]:
         """Yield the paths; some may be without operations."""
         verbs = self._resource_type.verbs
-        scope = self._scope_parameters
-        collection = self._path(self._collection, *scope)
-        single_object = self._path(self._collection + "/{name}", parameters.NAME, *scope)
+        scope_parameters = self._scope_parameters
+        collection = self._path(self._collection, *scope_parameters)
+        single_object = self._path(self._collection + "/{name}", parameters.NAME, *scope_parameters)
         for verb in verbs:
             if verb in _COLLECTION_VERBS:
-                collection.operations.append(self._operation(verb, self._scope))
+                collection.operations.append(self._verb_operation(verb, self._scope))
             elif verb in _OBJECT_VERBS:
-                single_object.operations.append(self._operation(verb, self._scope))
+                single_object.operations.append(self._verb_operation(verb, self._scope))
         yield collection
         yield single_object
         plural = self._resource_type.resource.plural
         if "list" in verbs and self._scope:
             all_namespaces = self._path(plural)
             all_namespaces.operations.append(
-                self._operation("list", scope="", suffix="ForAllNamespaces")
+                self._verb_operation("list", scope="", suffix="ForAllNamespaces")
             )
             yield all_namespaces
         if "watch" in verbs:
             yield from self._watches(plural)
-        for name, sub in self._resource_type.subresources.items():
-            yield from self._subresource_paths(name, sub)
+        for name, subresource in self._resource_type.subresources.items():
+            yield from self._subresource_paths(name, subresource)
 
     def _watches(self, plural: str) -> Iterator[Path]:
         """Yield the deprecated paths under `watch/`."""
@@ -161,9 +161,9 @@ class _PathBuilder:
         yield self._watch_path(self._collection + "/{name}", subject, "watch", with_name)
 
     def _watch_path(
-        self, path: str, id_suffix: str, action: str, common: tuple[Parameter, ...]
+        self, path: str, id_suffix: str, action: str, path_parameters: tuple[Parameter, ...]
     ) -> Path:
-        watch_path = self._path("watch/" + path, *common, *parameters.LISTING)
+        watch_path = self._path("watch/" + path, *path_parameters, *parameters.LISTING)
         operation = Operation(
             method="get",
             id=f"watch{self._group_id}{id_suffix}",
@@ -178,11 +178,11 @@ class _PathBuilder:
         watch_path.operations.append(operation)
         return watch_path
 
-    def _subresource_paths(self, name: str, sub: Subresource) -> Iterator[Path]:
+    def _subresource_paths(self, name: str, subresource: Subresource) -> Iterator[Path]:
         path = f"{self._collection}/{{name}}/{name}"
         suffix = name[:1].upper() + name[1:]
-        common = (parameters.NAME, *self._scope_parameters)
-        group_version_kind = (sub.group, sub.version, sub.kind)
+        path_parameters = (parameters.NAME, *self._scope_parameters)
+        group_version_kind = (subresource.group, subresource.version, subresource.kind)
         type_ = self._scheme.kind(*group_version_kind)
         if name in STREAMS:
             options = tuple(parameters.of_options(type_)) if type_ is not None else ()
@@ -192,24 +192,24 @@ class _PathBuilder:
                 methods,
                 name,
                 suffix=suffix,
-                kind=group_version_kind,
-                common=(*common, *options),
+                group_version_kind=group_version_kind,
+                path_parameters=(*path_parameters, *options),
             )
             if name == "proxy":
-                with_path = (*common, parameters.PATH, *options)
+                with_path = (*path_parameters, parameters.PATH, *options)
                 path += "/{path}"
                 yield self._connect_path(
                     path,
                     methods,
                     name,
                     suffix=suffix + "WithPath",
-                    kind=group_version_kind,
-                    common=with_path,
+                    group_version_kind=group_version_kind,
+                    path_parameters=with_path,
                 )
             return
-        subresource_path = self._path(path, *common)
-        for verb in sub.verbs:
-            operation = self._operation(verb, self._scope, suffix, type_, group_version_kind)
+        subresource_path = self._path(path, *path_parameters)
+        for verb in subresource.verbs:
+            operation = self._verb_operation(verb, self._scope, suffix, type_, group_version_kind)
             subresource_path.operations.append(
                 self._log_operation(operation) if name == "log" else operation
             )
@@ -235,8 +235,8 @@ class _PathBuilder:
         methods: Sequence[str],
         name: str,
         suffix: str,
-        kind: tuple[str, str, str],
-        common: tuple[Parameter, ...],
+        group_version_kind: tuple[str, str, str],
+        path_parameters: tuple[Parameter, ...],
     ) -> Path:
         """Return the path of a streaming subresource, with one operation for each HTTP method."""
         operations = [
@@ -246,42 +246,43 @@ class _PathBuilder:
                 action="connect",
                 description=f"Connect to the {name} subresource of one {self._kind}.",
                 tag=self._tag,
-                group_version_kind=kind,
+                group_version_kind=group_version_kind,
             )
             for method in methods
         ]
-        return Path(path=self._root + path, parameters=common, operations=operations)
+        return Path(path=self._root + path, parameters=path_parameters, operations=operations)
 
-    def _operation(
+    def _verb_operation(
         self,
         verb: str,
         scope: str,
         suffix: str = "",
         type_: Type | None = None,
-        kind: tuple[str, str, str] | None = None,
+        group_version_kind: tuple[str, str, str] | None = None,
     ) -> Operation:
         """Return the operation of a verb.
 
         `scope` is "Namespaced" or "". `suffix` ends the operation's ID: "ForAllNamespaces", or a
-        subresource such as "Scale". For a subresource, `type_` is its schema, and `kind` is its
-        group, version and kind.
+        subresource such as "Scale". For a subresource, `type_` is its schema.
         """
-        rule = _VERBS[verb]
-        body = type_ or self._resource_type.type
+        verb_spec = _VERBS[verb]
+        object_type = type_ or self._resource_type.type
         is_subresource = suffix and suffix != "ForAllNamespaces"
-        about = f" the {suffix.lower()} subresource of" if is_subresource else ""
+        subresource_phrase = f" the {suffix.lower()} subresource of" if is_subresource else ""
         return Operation(
-            method=rule.method,
-            id=f"{rule.id_prefix.format(group=self._group_id)}{scope}{self._kind}{suffix}",
-            action=rule.action,
-            description=rule.description.format(subresource=about, kind=self._kind),
+            method=verb_spec.method,
+            id=f"{verb_spec.id_prefix.format(group=self._group_id)}{scope}{self._kind}{suffix}",
+            action=verb_spec.action,
+            description=verb_spec.description.format(
+                subresource=subresource_phrase, kind=self._kind
+            ),
             tag=self._tag,
-            group_version_kind=kind or _group_version_kind(self._resource_type.type),
-            body=self._body(verb, body),
+            group_version_kind=group_version_kind or _group_version_kind(self._resource_type.type),
+            body=self._body(verb, object_type),
             is_body_required="delete" not in verb,
-            response=self._response(verb, body),
-            codes=rule.codes,
-            parameters=rule.parameters,
+            response=self._response(verb, object_type),
+            codes=verb_spec.codes,
+            parameters=verb_spec.parameters,
             can_watch=verb == "list" and "watch" in self._resource_type.verbs,
         )
 
@@ -303,8 +304,8 @@ class _PathBuilder:
             return self._scheme.types["meta.v1.Status"]
         return type_
 
-    def _path(self, path: str, *common: Parameter) -> Path:
-        shared = (*common, parameters.PRETTY)
+    def _path(self, path: str, *path_parameters: Parameter) -> Path:
+        shared = (*path_parameters, parameters.PRETTY)
         return Path(path=self._root + path, parameters=shared)
 
 

@@ -4,14 +4,8 @@ The schemas are derived from the `Type` and `Field` descriptions of our protobuf
 whose `json` is set has a special JSON form, such as "quantity". A `Published` type, that of a
 custom resource, brings its own schema.
 
-These attributes of a `Field` mirror Kubernetes' Go types:
-
-- `type`: the message type of its values; None for a scalar.
-- `value`: Go holds the struct by value. `presence`: Go holds a pointer.
-- `keep`: the field has no `omitempty`.
-- `list`: its merge type for server-side apply, such as "atomic".
-- `patch`: its strategies in a strategic merge patch.
-- `default`: its declared default, or `ABSENT` if it has none.
+A field's `type` is the message type of its values, and None for a scalar. Its `default` is `ABSENT`
+if none is declared.
 
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/generators, whose conventions clients expect.
 """
@@ -38,7 +32,7 @@ _OTHER_NAMES: Final = {
     "meta.v1.IntOrString": "io.k8s.apimachinery.pkg.util.intstr.IntOrString",
     "meta.v1.RawExtension": "io.k8s.apimachinery.pkg.runtime.RawExtension",
 }
-_SPECIAL: Final[Mapping[str, Json]] = {
+_FORM_SCHEMAS: Final[Mapping[str, Json]] = {
     "quantity": {"oneOf": [{"type": "string"}, {"type": "number"}]},
     "intorstring": {
         "format": "int-or-string",
@@ -53,12 +47,12 @@ _SPECIAL: Final[Mapping[str, Json]] = {
     "schema_or_strings": {},
 }
 """The schemas of the messages that have a special JSON form, by that form (`Type.json`)."""
-_ANYTHING: Final = "apiextensions.v1.JSON"
+_ANY_JSON_MESSAGE: Final = "apiextensions.v1.JSON"
 """The message that holds any JSON value. Its schema therefore has no `type`."""
 
-_STRINGS: Final = "strings"
+_STRINGS_FORM: Final = "strings"
 """The JSON form of a message that stands for a list of strings. It has no schema of its own."""
-_SCALAR: Final[Mapping[Scalar, Json]] = {
+_SCALAR_SCHEMAS: Final[Mapping[Scalar, Json]] = {
     Scalar.STRING: {"type": "string"},
     Scalar.BOOL: {"type": "boolean"},
     Scalar.INT32: {"type": "integer", "format": "int32"},
@@ -132,14 +126,15 @@ def schema(type_: Type, scheme: Scheme) -> Json:
     type_schema: Json = {}
     if type_.comment:
         type_schema["description"] = type_.comment
-    if type_.name == _ANYTHING:
+    if type_.name == _ANY_JSON_MESSAGE:
         return type_schema
     if type_.json:
-        return type_schema | _SPECIAL[type_.json]
+        return type_schema | _FORM_SCHEMAS[type_.json]
     type_schema["type"] = "object"
     comments = type_.field_comments
     properties = {
-        name: _property(field, comments.get(name, "")) for name, field in type_.fields.items()
+        name: _property_schema(field, comments.get(name, ""))
+        for name, field in type_.fields.items()
     }
     if properties:
         type_schema["properties"] = dict(sorted(properties.items()))
@@ -168,19 +163,18 @@ def _group_version_kinds(type_: Type, scheme: Scheme) -> list[Json]:
     ]
 
 
-def _property(field: Field, comment: str) -> Json:
+def _property_schema(field: Field, comment: str) -> Json:
     property_schema: Json = {"description": comment} if comment else {}
     if field.map:
-        property_schema |= {"type": "object", "additionalProperties": _item(field)}
+        property_schema |= {"type": "object", "additionalProperties": _item_schema(field)}
     elif field.repeated:
-        property_schema |= {"type": "array", "items": _item(field)}
+        property_schema |= {"type": "array", "items": _item_schema(field)}
     elif field.type is None:
-        property_schema |= _SCALAR[field.scalar]
-    elif field.type.json == _STRINGS:
+        property_schema |= _SCALAR_SCHEMAS[field.scalar]
+    elif field.type.json == _STRINGS_FORM:
         property_schema |= {"type": "array", "items": {"type": "string", "default": ""}}
-    elif property_schema or field.value or field.list or field.patch or field.default is not ABSENT:
-        # The schema will have other keys: a description, a default or extensions. A $ref cannot
-        # have sibling keys, so it is wrapped.
+    elif property_schema or _has_default_or_extensions(field):
+        # A $ref cannot have sibling keys, such as a description, so it is wrapped.
         property_schema["allOf"] = [reference(field.type)]
     else:
         property_schema = reference(field.type)
@@ -192,6 +186,11 @@ def _property(field: Field, comment: str) -> Json:
     return property_schema | dict(_extensions(field))
 
 
+def _has_default_or_extensions(field: Field) -> bool:
+    has_default = field.is_struct_by_value or field.default is not ABSENT
+    return has_default or bool(field.merge_type or field.patch_strategies)
+
+
 def _published_default(field: Field) -> Any:
     """Return the `default` of a field's schema, or ABSENT.
 
@@ -200,23 +199,23 @@ def _published_default(field: Field) -> Any:
     """
     if field.default is not ABSENT:
         return field.default
-    if not field.single:
+    if not field.is_single:
         return ABSENT
     if field.type is not None:
-        return {} if field.value and not field.type.json else ABSENT
-    if field.keep and not field.presence:
+        return {} if field.is_struct_by_value and not field.type.json else ABSENT
+    if field.keeps_empty and not field.has_presence:
         return ZERO[field.scalar]
     return ABSENT
 
 
-def _item(field: Field) -> Json:
+def _item_schema(field: Field) -> Json:
     """The schema of one value of a list or a map."""
     if field.type is None:
-        item_schema: Json = dict(_SCALAR[field.scalar])
+        item_schema: Json = dict(_SCALAR_SCHEMAS[field.scalar])
         if field.enum:
             item_schema["enum"] = sorted(field.enum)
         return item_schema | {"default": ZERO[field.scalar]}
-    if field.type.json == _STRINGS:
+    if field.type.json == _STRINGS_FORM:
         return {"type": "array", "items": {"type": "string", "default": ""}}
     if field.type.json:
         return reference(field.type)
@@ -224,17 +223,17 @@ def _item(field: Field) -> Json:
 
 
 def _extensions(field: Field) -> Iterator[tuple[str, Any]]:
-    if field.list:
+    if field.merge_type:
         if field.repeated or field.scalar is Scalar.BYTES:  # a list of bytes, in Go
-            yield "x-kubernetes-list-type", field.list
+            yield "x-kubernetes-list-type", field.merge_type
         else:
-            yield "x-kubernetes-map-type", field.list
+            yield "x-kubernetes-map-type", field.merge_type
     if field.keys:
         yield "x-kubernetes-list-map-keys", list(field.keys)
     if field.merge_key:
         yield "x-kubernetes-patch-merge-key", field.merge_key
-    if field.patch:
-        yield "x-kubernetes-patch-strategy", ",".join(sorted(field.patch))
+    if field.patch_strategies:
+        yield "x-kubernetes-patch-strategy", ",".join(sorted(field.patch_strategies))
 
 
 def reference(type_: Type) -> Json:
@@ -248,7 +247,7 @@ def reachable(roots: Iterable[Type]) -> set[Type]:
     stack = list(roots)
     while stack:
         type_ = stack.pop()
-        if type_ in visited or type_.json == _STRINGS:
+        if type_ in visited or type_.json == _STRINGS_FORM:
             continue
         visited.add(type_)
         if not type_.json:

@@ -60,36 +60,37 @@ def document(scheme: Scheme) -> Json:
     definitions |= {
         type_.openapi_name: type_.simple_schema for type_ in used if isinstance(type_, Published)
     }
-    shared: dict[str, Json] = {}  # the shared parameters by name, which `_path` fills below
+    shared_parameters: dict[str, Json] = {}  # by name; `_path` fills it below
     return {
         "swagger": "2.0",
         "info": INFO,
-        "paths": {path.path: _path(path, shared) for path in api_paths},
+        "paths": {path.path: _path(path, shared_parameters) for path in api_paths},
         "definitions": {name: _to_v2(schema) for name, schema in definitions.items()},
-        "parameters": dict(sorted(shared.items())),
+        "parameters": dict(sorted(shared_parameters.items())),
         **_SECURITY,
     }
 
 
-def _path(path: Path, shared: dict[str, Json]) -> Json:
+def _path(path: Path, shared_parameters: dict[str, Json]) -> Json:
     path_item: Json = {
-        operation.method: _operation(operation, shared) for operation in path.operations
+        operation.method: _operation(operation, shared_parameters) for operation in path.operations
     }
     if path.parameters:
         path_item["parameters"] = [
-            _share_parameter(parameter, shared) for parameter in path.parameters
+            _share_parameter(parameter, shared_parameters) for parameter in path.parameters
         ]
     return path_item
 
 
-def _share_parameter(parameter: Parameter, shared: dict[str, Json]) -> Json:
+def _share_parameter(parameter: Parameter, shared_parameters: dict[str, Json]) -> Json:
     """Add a parameter to the document's shared definitions, and return a reference to it.
 
     If another definition has its name, return the parameter's own definition instead.
     """
     name = f"{parameter.name}-{parameter.type}" if parameter.type != "string" else parameter.name
     definition = _parameter(parameter)
-    if shared.setdefault(name, definition) != definition:
+    shared_definition = shared_parameters.setdefault(name, definition)
+    if shared_definition != definition:
         return definition
     return {"$ref": _PARAMETERS + name}
 
@@ -107,7 +108,7 @@ def _parameter(parameter: Parameter) -> Json:
     return parameter_spec
 
 
-def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
+def _operation(operation: Operation, shared_parameters: dict[str, Json]) -> Json:
     consumes, schema = _request_body(operation)
     parameters: list[Json] = []
     if schema is not None:
@@ -116,7 +117,7 @@ def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
     # kubectl before 1.27 looks for the parameters of a patch, and does not follow references.
     is_patch = operation.method == "patch"
     parameters += [
-        _parameter(parameter) if is_patch else _share_parameter(parameter, shared)
+        _parameter(parameter) if is_patch else _share_parameter(parameter, shared_parameters)
         for parameter in operation.parameters
     ]
     response = {"schema": _to_v2(response_schema(operation))}

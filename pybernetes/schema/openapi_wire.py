@@ -27,10 +27,10 @@ MEDIA_TYPES: Final = {
 }
 """By version: the response media type, and the one that client-go sends in Accept."""
 
-_EXTENSION: Final = "x-"
-_EXTENSIONS: Final = frozenset(("vendor_extension", "specification_extension"))
+_EXTENSION_PREFIX: Final = "x-"
+_EXTENSION_FIELDS: Final = frozenset(("vendor_extension", "specification_extension"))
 """The names of the field that takes a message's `x-` keys, in v2 and in v3."""
-_LISTS_OF_NAMED: Final = frozenset(
+_MAP_FIELDS: Final = frozenset(
     ("additional_properties", "path", "response_code", "response_or_reference")
 )
 """A message whose only field has one of these names is a map: a list of names and values."""
@@ -45,7 +45,7 @@ def _default_field(value: Any) -> str:
     return "string" if isinstance(value, str) else "number"
 
 
-_CHOICES: Final[Mapping[str, Callable[[Any], str]]] = {
+_ONEOF_CHOOSERS: Final[Mapping[str, Callable[[Any], str]]] = {
     "ParametersItem": lambda tree: "json_reference" if "$ref" in tree else "parameter",
     "Parameter": lambda tree: "body_parameter" if tree["in"] == "body" else "non_body_parameter",
     "NonBodyParameter": lambda tree: f"{tree['in']}_parameter_sub_schema",
@@ -96,18 +96,18 @@ def _fill(message: Any, tree: Any) -> None:
         for name, value in tree.items():
             _add_named(entries, name, value)
     else:
-        names = _fields_by_json_key(descriptor)
+        field_names = _fields_by_json_key(descriptor)
         for key, value in tree.items():
-            if key.startswith(_EXTENSION):
-                _add_named(getattr(message, names[_EXTENSION]), key, value)
+            if key.startswith(_EXTENSION_PREFIX):
+                _add_named(getattr(message, field_names[_EXTENSION_PREFIX]), key, value)
             else:
-                _set_field(message, names[key], value)
+                _set_field(message, field_names[key], value)
 
 
 def _oneof_field(descriptor: Any, tree: Any) -> str:
     """Return the oneof field that a value belongs in."""
-    if descriptor.name in _CHOICES:
-        return _CHOICES[descriptor.name](tree)
+    if descriptor.name in _ONEOF_CHOOSERS:
+        return _ONEOF_CHOOSERS[descriptor.name](tree)
     # The other oneofs hold a boolean, a reference, or the object itself in their first field.
     if isinstance(tree, bool):
         return "boolean"
@@ -119,7 +119,7 @@ def _oneof_field(descriptor: Any, tree: Any) -> str:
 @cache
 def _is_map(descriptor: Any) -> bool:
     fields = descriptor.fields
-    return len(fields) == 1 and fields[0].name in _LISTS_OF_NAMED
+    return len(fields) == 1 and fields[0].name in _MAP_FIELDS
 
 
 def _add_named(entries: Any, name: str, value: Any) -> None:
@@ -151,10 +151,10 @@ def _set_field(message: Any, name: str, value: Any) -> None:
 @cache
 def _fields_by_json_key(descriptor: Any) -> Mapping[str, str]:
     """Return the fields of a message by their keys in JSON."""
-    names: dict[str, str] = {}
+    field_names: dict[str, str] = {}
     for field in descriptor.fields:
-        if field.name in _EXTENSIONS:
-            names[_EXTENSION] = field.name
+        if field.name in _EXTENSION_FIELDS:
+            field_names[_EXTENSION_PREFIX] = field.name
         else:
-            names["$ref" if field.name == "_ref" else field.json_name] = field.name
-    return names
+            field_names["$ref" if field.name == "_ref" else field.json_name] = field.name
+    return field_names

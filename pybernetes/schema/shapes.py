@@ -39,16 +39,16 @@ class Shape:
     step: Step | None = None
     is_open: bool = False
     """Whether the value is schemaless: granular if it is an object, otherwise atomic."""
-    children: "dict[str, tuple[str, Shape]]" = dataclass_field(
+    step_and_shape_cache: "dict[str, tuple[str, Shape]]" = dataclass_field(
         default_factory=dict, init=False, repr=False
     )
-    """A cache of `child` for declared fields. Hot loops read it directly, to save the call."""
+    """The results of `step_and_shape` for declared fields. Hot loops read it directly."""
 
-    def child(self, name: str) -> "tuple[str, Shape]":
+    def step_and_shape(self, name: str) -> "tuple[str, Shape]":
         """Return the path element and the shape of a member."""
         child = member_step(name), self.at(name)
-        if self.names(name):
-            self.children[name] = child
+        if self.declares(name):
+            self.step_and_shape_cache[name] = child
         return child
 
     def at(self, name: str) -> "Shape":
@@ -58,7 +58,7 @@ class Shape:
         field = None if self.type is None else self.type.fields.get(name)
         return ATOMIC if field is None else shape_of(field)
 
-    def names(self, name: str) -> bool:
+    def declares(self, name: str) -> bool:
         """Return whether a member is a declared field rather than a map key."""
         return self.type is not None and name in self.type.fields
 
@@ -88,33 +88,30 @@ def _of_message(type_: Type) -> Shape:
 
 @cache
 def shape_of(field: Field) -> Shape:
-    """Return the shape of a field's value.
-
-    Despite its name, `field.list` is the merge type of any field: "atomic", "granular", "set", or
-    "map" for a list with key fields. `field.map` says that the field itself is a map. `field.type`
-    is None for scalars.
-    """
-    if field.list == "atomic":
+    """Return the shape of a field's value. `field.type` is None for scalars."""
+    if field.merge_type == "atomic":
         return ATOMIC
     if field.map:
         return Shape(members=of_type(field.type) if field.type is not None else ATOMIC)
     if field.repeated:
-        if field.list == "set":
+        if field.merge_type == "set":
             return Shape(items=ATOMIC, step=by_value)
-        if field.list == "map" and field.type is not None:
+        if field.merge_type == "map" and field.type is not None:
             fields = field.type.fields
             keys = [(key, _key_default(fields[key])) for key in field.keys]
             return Shape(items=of_type(field.type), step=by_keys(keys))
         return ATOMIC
     if field.type is None:
         return ATOMIC
-    return Shape(type=field.type) if field.list == "granular" else of_type(field.type)
+    return Shape(type=field.type) if field.merge_type == "granular" else of_type(field.type)
 
 
 def _key_default(field: Field) -> Any:
     """Return the value that an omitted key field counts as; ABSENT if it has none."""
-    # Go writes an unset string as "" if it has no `omitempty` (`keep`) and is no pointer.
-    is_always_written = field.scalar is Scalar.STRING and field.keep and not field.presence
+    # Go writes an unset string as "" if it has no `omitempty` and is no pointer.
+    is_always_written = (
+        field.scalar is Scalar.STRING and field.keeps_empty and not field.has_presence
+    )
     return "" if is_always_written and field.default is ABSENT else field.default
 
 
@@ -196,11 +193,11 @@ def empty(type_: Type) -> dict[str, Any]:
 def _empty_message(type_: Type) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in type_.fields.values():
-        if field.value and field.single and field.type is not None:  # a non-pointer struct
+        if field.is_struct_by_value and field.is_single and field.type is not None:
             special_form = field.type.json  # set for a type such as Quantity
             zero = scalars.ZERO.get(special_form) if special_form else empty(field.type)
             result[field.json] = zero  # `field.json` is the field's name in JSON
-        elif field.keep:  # no `omitempty`
-            can_be_nil = field.presence or not field.single  # a pointer, a slice or a map
+        elif field.keeps_empty:
+            can_be_nil = field.has_presence or not field.is_single  # a pointer, a slice or a map
             result[field.json] = None if can_be_nil else ZERO[field.scalar]
     return result

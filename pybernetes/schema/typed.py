@@ -15,7 +15,7 @@ from .shapes import shape_of
 from .types import Field, Scalar, Type
 
 _NUMBERS: Final = (Scalar.INT32, Scalar.INT64, Scalar.DOUBLE)
-_ANY: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_strings")
+_FREE_FORMS: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_strings")
 """The special JSON forms (`Type.json`) that accept any value."""
 
 
@@ -39,60 +39,60 @@ def listed(messages: list[str]) -> str:
     return messages[0] if len(messages) == 1 else "\n  ".join(["errors:", *messages])
 
 
-_Faults = Sequence[tuple[str, str]]
+_Violations = Sequence[tuple[str, str]]
 """Violations, each with its path below the value. Paths are formatted only for violations."""
 
 
-def _with_prefix(part: str, violations: _Faults) -> _Faults:
-    return [(part + path, reason) for path, reason in violations]
+def _with_prefix(prefix: str, violations: _Violations) -> _Violations:
+    return [(prefix + path, reason) for path, reason in violations]
 
 
-def _expected(kind: str, value: Any) -> _Faults:
+def _wrong_kind(kind: str, value: Any) -> _Violations:
     return [("", f"expected {kind}, got {golang.pointer(value)}")]
 
 
-def _check_object(type_: Type, value: Any) -> _Faults:
+def _check_object(type_: Type, value: Any) -> _Violations:
     # `type_.json` names a special JSON form, such as "quantity". Ordinary objects have none.
-    if value is None or type_.json in _ANY:
+    if value is None or type_.json in _FREE_FORMS:
         return ()
     if type_.json == "strings":
-        return () if isinstance(value, list) else _expected("list", value)
+        return () if isinstance(value, list) else _wrong_kind("list", value)
     if type_.json:
-        return _expected("any scalar", value) if isinstance(value, (dict, list)) else ()
+        return _wrong_kind("any scalar", value) if isinstance(value, (dict, list)) else ()
     if not isinstance(value, dict):
-        return _expected("map", value)
+        return _wrong_kind("map", value)
     result: list[tuple[str, str]] = []
     fields = type_.fields
-    for name, part in value.items():
+    for name, member in value.items():
         field = fields.get(name)
         if field is None:
             return [*result, (f".{name}", "field not declared in schema")]
-        if part is None:
+        if member is None:
             continue
         if field.map:
-            violations = _check_map(field, part)
+            violations = _check_map(field, member)
         elif field.repeated:
-            violations = _check_list(field, part)
+            violations = _check_list(field, member)
         else:
-            violations = _check_value(field, part)
+            violations = _check_value(field, member)
         if violations:
             result += _with_prefix(f".{name}", violations)
     return result
 
 
-def _check_map(field: Field, value: Any) -> _Faults:
+def _check_map(field: Field, value: Any) -> _Violations:
     if not isinstance(value, dict):
-        return _expected("map", value)
+        return _wrong_kind("map", value)
     result: list[tuple[str, str]] = []
-    for name, part in value.items():
-        if violations := _check_value(field, part):
+    for name, member in value.items():
+        if violations := _check_value(field, member):
             result += _with_prefix(f".{name}", violations)
     return result
 
 
-def _check_list(field: Field, items: Any) -> _Faults:
+def _check_list(field: Field, items: Any) -> _Violations:
     if not isinstance(items, list):
-        return _expected("list", items)
+        return _wrong_kind("list", items)
     result: list[tuple[str, str]] = []
     # A step identifies an item as in managedFields, such as `k:{"port":80}`. `path_text` formats it
     # for messages. The items of an atomic list have no steps.
@@ -111,7 +111,7 @@ def _check_list(field: Field, items: Any) -> _Faults:
     return result
 
 
-def _check_value(field: Field, value: Any) -> _Faults:
+def _check_value(field: Field, value: Any) -> _Violations:
     if field.type is not None:
         return _check_object(field.type, value)
     if value is None:
@@ -121,7 +121,7 @@ def _check_value(field: Field, value: Any) -> _Faults:
             return [("", f"expected numeric (int or float), got {golang.type_of(value)}")]
     elif field.scalar is Scalar.BOOL:
         if not isinstance(value, bool):
-            return _expected("boolean", value)
+            return _wrong_kind("boolean", value)
     elif not isinstance(value, str):
         got = f"&value.valueUnstructured{{Value:{golang.syntax(value)}}}"
         return [("", f"expected string, got {got}")]

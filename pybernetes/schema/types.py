@@ -78,12 +78,12 @@ class Field:
     """The message type of the field's values; None for scalars."""
     repeated: bool
     map: bool
-    presence: bool
+    has_presence: bool
     """Whether an empty value differs from an absent one (a pointer in Go)."""
     required: bool
-    keep: bool
+    keeps_empty: bool
     """Whether the field is serialized even when empty (no omitempty)."""
-    value: bool
+    is_struct_by_value: bool
     """Whether Go holds the struct by value, so that it is never absent."""
     inline: bool
     """Whether the message's fields appear directly in the parent's JSON object."""
@@ -91,9 +91,9 @@ class Field:
     enum: tuple[str, ...]
     merge_key: str
     """The member that identifies an item in a strategic merge patch."""
-    patch: frozenset[str]
+    patch_strategies: frozenset[str]
     """The patch strategies: `merge`, `replace` or `retainKeys`."""
-    list: str
+    merge_type: str
     """The merge type for server-side apply: `map`, `set`, `atomic`, `granular` or ""."""
     keys: tuple[str, ...]
     """The members that identify an item of a list of type `map`."""
@@ -104,7 +104,7 @@ class Field:
     """Whether the field accepts an empty value although it is required."""
 
     @property
-    def single(self) -> bool:
+    def is_single(self) -> bool:
         """Whether the field holds one value: neither list nor map."""
         return not self.repeated and not self.map
 
@@ -172,11 +172,11 @@ class Type:
         self._file = file
         self._index = index
         self._proto = proto
-        rules = proto.options.Extensions[types.message_rules]
+        rules = proto.options.Extensions[types.message_rules_option]
         self.short_name: str = proto.name
         self.package: str = file.package.removeprefix(PACKAGE)
-        self.group: str = file.options.Extensions[types.group]
-        self.version: str = file.options.Extensions[types.version]
+        self.group: str = file.options.Extensions[types.group_option]
+        self.version: str = file.options.Extensions[types.version_option]
         self.json: str = rules.json
         """The special JSON form, such as `quantity` or `time`; "" for an ordinary object."""
         self.atomic: bool = rules.atomic
@@ -233,7 +233,7 @@ class Type:
             comments["apiVersion"] = _API_VERSION_COMMENT
             comments["kind"] = _KIND_COMMENT
         path = (_MESSAGES_OF_FILE, self._index, _FIELDS_OF_MESSAGE)
-        indexes = {source.name: index for index, source in enumerate(self._proto.field)}
+        indexes = {field_proto.name: index for index, field_proto in enumerate(self._proto.field)}
         for field in self.own_fields:
             if field.inline and field.type is not None:
                 comments.update(field.type.field_comments)
@@ -267,10 +267,10 @@ class Types:
             pool.FindMessageTypeByName("google.protobuf.FileDescriptorSet")
         )
         # These four are the keys with which our options are read from `options.Extensions`.
-        self.group: Any = pool.FindExtensionByName("kube.group")
-        self.version: Any = pool.FindExtensionByName("kube.version")
-        self.message_rules: Any = pool.FindExtensionByName("kube.m")
-        self.field_rules: Any = pool.FindExtensionByName("kube.f")
+        self.group_option: Any = pool.FindExtensionByName("kube.group")
+        self.version_option: Any = pool.FindExtensionByName("kube.version")
+        self.message_rules_option: Any = pool.FindExtensionByName("kube.m")
+        self.field_rules_option: Any = pool.FindExtensionByName("kube.f")
         self._comments: dict[str, dict[tuple[int, ...], str]] = {}
         self._types: dict[str, Type] = {}
         for file in set_class.FromString(descriptor_set).file:
@@ -302,33 +302,34 @@ class Types:
     def fields_of(self, file: Any, proto: Any) -> Iterator[Field]:
         """Read the fields of one message descriptor."""
         # Protobuf declares a map as a list of nested entry messages, with a key and a value field.
-        maps = {f".{file.package}.{proto.name}.{entry.name}": entry for entry in proto.nested_type}
-        for source in proto.field:
-            entry = maps.get(source.type_name)
-            value = source if entry is None else entry.field[1]
-            scalar = _SCALARS[value.type]
-            rules = source.options.Extensions[self.field_rules]
+        map_entries = {
+            f".{file.package}.{proto.name}.{entry.name}": entry for entry in proto.nested_type
+        }
+        for field_proto in proto.field:
+            entry = map_entries.get(field_proto.type_name)
+            value_proto = field_proto if entry is None else entry.field[1]
+            scalar = _SCALARS[value_proto.type]
+            rules = field_proto.options.Extensions[self.field_rules_option]
             is_message = scalar is Scalar.MESSAGE
+            type_name = value_proto.type_name.removeprefix("." + PACKAGE)
             yield Field(
-                json=source.json_name,
-                name=source.name,
-                number=source.number,
+                json=field_proto.json_name,
+                name=field_proto.name,
+                number=field_proto.number,
                 scalar=scalar,
-                type=self._types[value.type_name.removeprefix("." + PACKAGE)]
-                if is_message
-                else None,
-                repeated=source.label == source.LABEL_REPEATED and entry is None,
+                type=self._types[type_name] if is_message else None,
+                repeated=field_proto.label == field_proto.LABEL_REPEATED and entry is None,
                 map=entry is not None,
-                presence=source.proto3_optional or is_message,
+                has_presence=field_proto.proto3_optional or is_message,
                 required=rules.required,
-                keep=(rules.keep or rules.required) and not rules.omit,
-                value=rules.value,
+                keeps_empty=(rules.keep or rules.required) and not rules.omit,
+                is_struct_by_value=rules.value,
                 inline=rules.inline,
                 default=json.loads(rules.default) if rules.default else ABSENT,
                 enum=tuple(rules.enum),
                 merge_key=rules.merge_key,
-                patch=frozenset(rules.patch.split(",")) if rules.patch else frozenset(),
-                list=rules.list,
+                patch_strategies=frozenset(rules.patch.split(",")) if rules.patch else frozenset(),
+                merge_type=rules.list,
                 keys=tuple(rules.keys),
                 immutable=rules.immutable,
                 unique=rules.unique,
@@ -383,16 +384,16 @@ def _type_meta_field(json_name: str, number: int) -> Field:
         type=None,
         repeated=False,
         map=False,
-        presence=False,
+        has_presence=False,
         required=False,
-        keep=False,
-        value=False,
+        keeps_empty=False,
+        is_struct_by_value=False,
         inline=False,
         default=ABSENT,
         enum=(),
         merge_key="",
-        patch=frozenset(),
-        list="",
+        patch_strategies=frozenset(),
+        merge_type="",
         keys=(),
         immutable=False,
         unique=False,

@@ -7,8 +7,7 @@ Each type gets one checker, a closure that is built on first use. A type with no
 has none, so its values are not walked.
 
 A `Type` describes an API struct, and a "tree" is its value as JSON. For a `Field`, `json` is its
-key in the tree, `type` is its struct type (None for a scalar), and `single` means that it is
-neither a list (`repeated`) nor a map.
+key in the tree, and `type` is its struct type (None for a scalar).
 """
 
 import json
@@ -24,8 +23,10 @@ from .types import Field, Scalar, Type
 
 _Checker = Callable[[Json, str, list[Cause]], None]
 """A validator; it takes the tree, the path prefix with its trailing dot, and the causes so far."""
+_FieldChecker = Callable[[Any, str, list[Cause]], None]
+"""The validator of one field; its path has no trailing dot."""
 _STATUS: Final = "status"
-_MISSING: Final = "Required value"
+_REQUIRED_MESSAGE: Final = "Required value"
 
 
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
@@ -57,7 +58,7 @@ def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
 
 def required(field: str) -> Cause:
     """The cause for a value that is missing."""
-    return Cause(field, "FieldValueRequired", _MISSING)
+    return Cause(field, "FieldValueRequired", _REQUIRED_MESSAGE)
 
 
 def not_supported(field: str, value: Any, supported: Sequence[str]) -> Cause:
@@ -79,10 +80,10 @@ def _json_text(value: Any) -> str:
 @cache
 def _has_rules(type_: Type) -> bool:
     """Whether the type has any validation rules, at any depth."""
-    return _any_rules(type_, set())
+    return _search_for_rules(type_, set())
 
 
-def _any_rules(type_: Type, seen: set[Type]) -> bool:
+def _search_for_rules(type_: Type, seen: set[Type]) -> bool:
     if type_.json or type_ in seen:  # a special JSON form, such as a quantity, has no fields
         return False
     seen.add(type_)
@@ -90,7 +91,7 @@ def _any_rules(type_: Type, seen: set[Type]) -> bool:
         _needs_value(field)
         or field.enum
         or field.unique
-        or (field.type is not None and _any_rules(field.type, seen))
+        or (field.type is not None and _search_for_rules(field.type, seen))
         for field in _checked_fields(type_)
     )
 
@@ -104,21 +105,21 @@ def _checker(type_: Type) -> _Checker | None:
     if not _has_rules(type_):
         return None
     required_keys = [field.json for field in _checked_fields(type_) if _needs_value(field)]
-    checks: dict[str, Callable[[Any, str, list[Cause]], None]] = {}
-    ready = False
+    field_checks: dict[str, _FieldChecker] = {}
+    is_ready = False
 
     def run(tree: Json, path: str, causes: list[Cause]) -> None:
-        nonlocal ready
-        if not ready:
+        nonlocal is_ready
+        if not is_ready:
             for field in _checked_fields(type_):
                 if (check := _field_checker(field)) is not None:
-                    checks[field.json] = check
-            ready = True
+                    field_checks[field.json] = check
+            is_ready = True
         for key in required_keys:
             if not tree.get(key):
                 causes.append(required(path + key))
         for key, value in tree.items():
-            field_check = checks.get(key)
+            field_check = field_checks.get(key)
             if field_check is not None:
                 field_check(value, path + key, causes)
 
@@ -134,13 +135,12 @@ def _checked_fields(type_: Type) -> Iterator[Field]:
 
 def _needs_value(field: Field) -> bool:
     """Whether an absent or empty value is invalid; numbers and booleans are never empty."""
-    is_never_absent = field.value  # a flag: in Go, the field is a struct and not a pointer to one
-    if not field.required or field.may_be_empty or is_never_absent:
+    if not field.required or field.may_be_empty or field.is_struct_by_value:
         return False
-    return not field.single or field.scalar in (Scalar.STRING, Scalar.BYTES, Scalar.MESSAGE)
+    return not field.is_single or field.scalar in (Scalar.STRING, Scalar.BYTES, Scalar.MESSAGE)
 
 
-def _field_checker(field: Field) -> Callable[[Any, str, list[Cause]], None] | None:
+def _field_checker(field: Field) -> _FieldChecker | None:
     if field.enum:
         return _enum_checker(field)
     check = _checker(field.type) if field.type is not None else None
@@ -148,22 +148,21 @@ def _field_checker(field: Field) -> Callable[[Any, str, list[Cause]], None] | No
         return _list_checker(field, check) if check is not None or field.unique else None
     if check is None:
         return None
-    checker = check
     if field.map:
 
         def check_map(value: Json, path: str, causes: list[Cause]) -> None:
             for key, item in value.items():
-                checker(item, f"{path}[{key}].", causes)
+                check(item, f"{path}[{key}].", causes)
 
         return check_map
 
     def check_object(value: Json, path: str, causes: list[Cause]) -> None:
-        checker(value, path + ".", causes)
+        check(value, path + ".", causes)
 
     return check_object
 
 
-def _enum_checker(field: Field) -> Callable[[Any, str, list[Cause]], None]:
+def _enum_checker(field: Field) -> _FieldChecker:
     allowed = frozenset(field.enum)
     if field.repeated:
 
@@ -222,7 +221,7 @@ def _immutable_below(type_: Type, ancestors: tuple[Type, ...]) -> Iterator[tuple
     for field in _checked_fields(type_):
         if field.immutable:
             yield (field.json,)
-        elif field.type is not None and field.single:
+        elif field.type is not None and field.is_single:
             for rest in _immutable_below(field.type, (*ancestors, type_)):
                 yield (field.json, *rest)
 

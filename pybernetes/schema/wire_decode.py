@@ -13,8 +13,7 @@ For example, an ObjectMeta that starts with `0a 03 77 65 62` has the tag 0x0a (f
 BYTES) and the length 3, and so decodes to `{"name": "web"}`.
 
 `Field.json` is a field's JSON name. `Type.json` is the name of the type's form, or "" for an
-ordinary message. A zero value is left out, as by Go's `omitempty`, unless the field has `keep` (it
-lacks `omitempty` in Go) or `presence` (it is a pointer in Go).
+ordinary message.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -27,7 +26,7 @@ from typing import Any, Final
 from pybernetes.machinery.resource import Json
 
 from .types import Field, Scalar, Type
-from .wire_forms import FORMS_DECODED
+from .wire_forms import FORM_DECODER_FACTORIES
 from .wire_parts import BYTES, VARINT, WireError, read_varint, skip
 from .wire_scalars import Reader, read_string, reader
 
@@ -39,7 +38,7 @@ _Decoder = Callable[[bytes, int, int, Json], Json]
 _Handler = Callable[[Json, bytes, int], int]
 """A field handler: takes (tree, data, offset after the tag), and returns the next offset."""
 
-_VARINTS: Final = (Scalar.BOOL, Scalar.INT32, Scalar.INT64)
+_VARINT_SCALARS: Final = (Scalar.BOOL, Scalar.INT32, Scalar.INT64)
 _KEY_TAG: Final = 1 << 3 | BYTES
 _STRING_TAG: Final = 2 << 3 | BYTES
 """The tags in a map entry: of its key, and of its value if that is a string."""
@@ -67,17 +66,17 @@ def _decoder(type_: Type, level: int) -> _Decoder:
     The decoder fills its tables when it is first called. Filling them here would build the decoders
     of every level of a recursive type.
     """
-    string_names: dict[int, str] = {}
-    handlers: dict[int, _Handler] = {}
-    keep_empty: set[str] = set()  # strings that are kept even when empty
+    string_names_by_tag: dict[int, str] = {}
+    handlers_by_tag: dict[int, _Handler] = {}
+    strings_kept_if_empty: set[str] = set()
     field_numbers: set[int] = set()
     is_ready = False
 
     def run(data: bytes, offset: int, end: int, tree: Json) -> Json:
         nonlocal is_ready
         if not is_ready:
-            _fill_tables(type_, level, string_names, keep_empty, handlers)
-            field_numbers.update(tag >> 3 for tag in (*string_names, *handlers))
+            _fill_tables(type_, level, string_names_by_tag, strings_kept_if_empty, handlers_by_tag)
+            field_numbers.update(tag >> 3 for tag in (*string_names_by_tag, *handlers_by_tag))
             is_ready = True
         while offset < end:
             tag = data[offset]
@@ -91,7 +90,7 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                     tag += (high - 1) << 7
                     offset += 1
             # Fast path: most fields are strings, so they are decoded inline.
-            name = string_names.get(tag)
+            name = string_names_by_tag.get(tag)
             if name is not None:
                 size = data[offset]
                 offset += 1
@@ -101,10 +100,10 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                     start = offset
                     offset += size
                     tree[name] = data[start:offset].decode()
-                elif name in keep_empty:
+                elif name in strings_kept_if_empty:
                     tree[name] = ""
                 continue
-            handle = handlers.get(tag)
+            handle = handlers_by_tag.get(tag)
             if handle is not None:
                 offset = handle(tree, data, offset)
             elif tag >> 3 in field_numbers:
@@ -121,38 +120,38 @@ def _decoder(type_: Type, level: int) -> _Decoder:
 def _fill_tables(
     type_: Type,
     level: int,
-    string_names: dict[int, str],
-    keep_empty: set[str],
-    handlers: dict[int, _Handler],
+    string_names_by_tag: dict[int, str],
+    strings_kept_if_empty: set[str],
+    handlers_by_tag: dict[int, _Handler],
 ) -> None:
     """Fill a decoder's tables by tag: the names of plain strings, and handlers for all else."""
     for field in type_.own_fields:
         tag_base = field.number << 3
-        if field.single and field.scalar is Scalar.STRING:
-            string_names[tag_base | BYTES] = field.json
-            if field.keep or field.presence:
-                keep_empty.add(field.json)
+        if field.is_single and field.scalar is Scalar.STRING:
+            string_names_by_tag[tag_base | BYTES] = field.json
+            if field.keeps_empty or field.has_presence:
+                strings_kept_if_empty.add(field.json)
         elif field.map:
-            handlers[tag_base | BYTES] = _map_handler(field, level)
+            handlers_by_tag[tag_base | BYTES] = _map_handler(field, level)
         elif field.repeated and field.scalar is not Scalar.MESSAGE:
             read, wire_type = reader(field)
-            handlers[tag_base | wire_type] = _list_handler(field, read)
+            handlers_by_tag[tag_base | wire_type] = _list_handler(field, read)
             if wire_type != BYTES:
-                handlers[tag_base | BYTES] = _packed_handler(field, read)
+                handlers_by_tag[tag_base | BYTES] = _packed_handler(field, read)
         elif field.scalar is Scalar.MESSAGE:
-            handlers[tag_base | BYTES] = _message_handler(field, level)
-        elif field.scalar in _VARINTS:
-            handlers[tag_base | VARINT] = _number_handler(field)
+            handlers_by_tag[tag_base | BYTES] = _message_handler(field, level)
+        elif field.scalar in _VARINT_SCALARS:
+            handlers_by_tag[tag_base | VARINT] = _number_handler(field)
         else:
             read, wire_type = reader(field)
-            handlers[tag_base | wire_type] = _scalar_handler(field, read)
+            handlers_by_tag[tag_base | wire_type] = _scalar_handler(field, read)
 
 
 def _number_handler(field: Field) -> _Handler:
     """Return the handler of an integer or a boolean, which reads 0 and 1 without a call."""
     name = field.json
     is_bool = field.scalar is Scalar.BOOL
-    drops_zero = not field.keep and not field.presence
+    drops_zero = not field.keeps_empty and not field.has_presence
     read, _ = reader(field)
 
     def run(tree: Json, data: bytes, offset: int) -> int:
@@ -170,7 +169,7 @@ def _number_handler(field: Field) -> _Handler:
 
 def _scalar_handler(field: Field, read: Reader) -> _Handler:
     name = field.json
-    drops_zero = not field.keep and not field.presence
+    drops_zero = not field.keeps_empty and not field.has_presence
 
     def run(tree: Json, data: bytes, offset: int) -> int:
         value, offset = read(data, offset)
@@ -221,20 +220,20 @@ def _message_handler(field: Field, level: int) -> _Handler:
     type_ = field.type
     if type_.json:
         return _form_handler(field, level)
-    run_inner = _nested_decoder(type_, level)
+    decode_inner = _nested_decoder(type_, level)
 
-    def inlined(tree: Json, data: bytes, offset: int) -> int:
+    def read_inlined(tree: Json, data: bytes, offset: int) -> int:
         size, offset = read_varint(data, offset)
-        run_inner(data, offset, offset + size, tree)
+        decode_inner(data, offset, offset + size, tree)
         return offset + size
 
-    def elements(tree: Json, data: bytes, offset: int) -> int:
+    def read_list_item(tree: Json, data: bytes, offset: int) -> int:
         size = data[offset]
         offset += 1
         if size > 0x7F:
             size, offset = read_varint(data, offset - 1)
         end = offset + size
-        item = run_inner(data, offset, end, {})
+        item = decode_inner(data, offset, end, {})
         items = tree.get(name)
         if items is None:
             tree[name] = [item]
@@ -242,19 +241,19 @@ def _message_handler(field: Field, level: int) -> _Handler:
             items.append(item)
         return end
 
-    def single(tree: Json, data: bytes, offset: int) -> int:
+    def read_single(tree: Json, data: bytes, offset: int) -> int:
         size = data[offset]
         offset += 1
         if size > 0x7F:
             size, offset = read_varint(data, offset - 1)
         end = offset + size
-        before = tree.get(name)
-        tree[name] = run_inner(data, offset, end, {} if before is None else before)
+        earlier_part = tree.get(name)
+        tree[name] = decode_inner(data, offset, end, {} if earlier_part is None else earlier_part)
         return end
 
     if field.inline:
-        return inlined
-    return elements if field.repeated else single
+        return read_inlined
+    return read_list_item if field.repeated else read_single
 
 
 def _form_handler(field: Field, level: int) -> _Handler:
@@ -278,11 +277,10 @@ def _form_reader(field: Field, level: int) -> Reader:
     assert field.type is not None
     type_ = field.type
 
-    def nested(inner: Type, raw: bytes) -> Json:
+    def decode_nested(inner: Type, raw: bytes) -> Json:
         return _nested_decoder(inner, level)(raw, 0, len(raw), {})
 
-    # The table holds factories. A form that contains ordinary messages decodes them with `nested`.
-    decode_form = FORMS_DECODED[type_.json](type_, nested)
+    decode_form = FORM_DECODER_FACTORIES[type_.json](type_, decode_nested)
 
     def read(data: bytes, offset: int) -> tuple[Any, int]:
         size = data[offset]
@@ -393,10 +391,10 @@ def _message_reader(field: Field, level: int) -> Reader:
     assert field.type is not None
     if field.type.json:
         return _form_reader(field, level)
-    run_inner = _nested_decoder(field.type, level)
+    decode_inner = _nested_decoder(field.type, level)
 
     def read(data: bytes, offset: int) -> tuple[Any, int]:
         size, offset = read_varint(data, offset)
-        return run_inner(data, offset, offset + size, {}), offset + size
+        return decode_inner(data, offset, offset + size, {}), offset + size
 
     return read

@@ -6,7 +6,7 @@ structs) are written even when empty, pointer fields only when set.
 Each type gets one encoder, a closure that is built on first use. It holds a list with the encoding
 of each field when absent, copies that list, and overwrites the entries of the fields that are
 present. A head is what precedes a field's value: its tag, and in `_heads` also its length.
-`delimited` puts the length in front of bytes. A `single` field is neither a list nor a map.
+`delimited` puts the length in front of bytes.
 
 For example, a type with the non-pointer strings `name = 1` and `value = 2` has the list
 `[0a 00, 12 00]`: two tags, each with the length 0. Encoding `{"value": "x"}` replaces the second
@@ -27,7 +27,7 @@ from typing import Any, Final
 from pybernetes.machinery.resource import Json
 
 from .types import Field, Scalar, Type
-from .wire_forms import FORMS_ENCODED
+from .wire_forms import FORM_ENCODER_FACTORIES
 from .wire_parts import BYTES, FIELD_1, FIELD_2, FIXED64, VARINT, delimited, tag, varint
 
 _Encoder = Callable[[Any], bytes]
@@ -53,21 +53,21 @@ non-pointer structs, a cluster that emulates an older release would send a field
 def encoder(type_: Type) -> _Encoder:
     """Return the encoder of a type, which takes a normalised tree."""
     if type_.json:
-        return FORMS_ENCODED[type_.json](type_, encoder)
+        return FORM_ENCODER_FACTORIES[type_.json](type_, encoder)
     slots: dict[str, _Slot] = {}
-    absent: list[bytes] = []
+    absent_encodings: list[bytes] = []
     inlined: list[_Inlined] = []
     is_ready = False  # the tables are filled on first use, because a type may contain itself
 
     def run(tree: Json) -> bytes:
         nonlocal is_ready
         if not is_ready:
-            _fill_tables(type_, slots, absent, inlined)
+            _fill_tables(type_, slots, absent_encodings, inlined)
             is_ready = True
-        chunks = absent[:]
-        find = slots.get
+        chunks = absent_encodings[:]
+        find_slot = slots.get
         for key, value in tree.items():
-            slot = find(key)
+            slot = find_slot(key)
             if slot is None or value is None:
                 continue
             index, encode, heads = slot
@@ -99,35 +99,35 @@ def _heads(number: int) -> tuple[bytes, ...]:
 def _fill_tables(
     type_: Type,
     slots: dict[str, _Slot],
-    absent: list[bytes],
+    absent_encodings: list[bytes],
     inlined: list[_Inlined],
 ) -> None:
     """Fill the three empty tables of a type's encoder, in the order of the field numbers."""
     for index, field in enumerate(sorted(type_.own_fields, key=lambda field: field.number)):
-        absent.append(_encode_absent(type_, field))
+        absent_encodings.append(_encode_absent(type_, field))
         if field.inline and field.type is not None:
             names = frozenset(field.type.fields)
             inlined.append((index, tag(field.number, BYTES), names, encoder(field.type)))
         else:
-            is_string = field.single and field.scalar is Scalar.STRING
+            is_string = field.is_single and field.scalar is Scalar.STRING
             heads = _heads(field.number) if is_string else None
             slots[field.json] = (index, _field_encoder(field), heads)
 
 
 def _encode_absent(type_: Type, field: Field) -> bytes:
     """Return the encoding of an unset field."""
-    if not field.single or field.inline or (type_.name, field.json) in _ADDED_LATER:
+    if not field.is_single or field.inline or (type_.name, field.json) in _ADDED_LATER:
         return b""
     if field.type is not None:  # a message
-        if field.value:  # not a pointer in Go
+        if field.is_struct_by_value:
             form = field.type.json
             zero = _ZERO_FORMS[form] if form else encoder(field.type)({})
             return tag(field.number, BYTES) + delimited(zero)
         is_by_value = (type_.name, field.json) in _HELD_BY_VALUE
         return tag(field.number, BYTES) + b"\0" if is_by_value else b""
-    if field.presence or field.scalar is Scalar.BYTES:  # nil in Go
+    if field.has_presence or field.scalar is Scalar.BYTES:  # nil in Go
         return b""
-    return _ZERO_ITEMS[field.scalar](field.number)
+    return _ZERO_ENCODERS[field.scalar](field.number)
 
 
 _ZERO_FORMS: Final[Mapping[str, bytes]] = {
@@ -140,7 +140,7 @@ _ZERO_FORMS: Final[Mapping[str, bytes]] = {
     "strings": b"",
 }
 """The encoded zero value of each special JSON form."""
-_ZERO_ITEMS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
+_ZERO_ENCODERS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
     Scalar.STRING: lambda number: tag(number, BYTES) + b"\0",
     Scalar.BOOL: lambda number: tag(number, VARINT) + b"\0",
     Scalar.INT32: lambda number: tag(number, VARINT) + b"\0",
@@ -153,12 +153,12 @@ _ZERO_ITEMS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
 def _field_encoder(field: Field) -> _Encoder:
     if field.map:
         return _map_encoder(field)
-    item = _item_encoder(field, field.number)
+    encode_item = _item_encoder(field, field.number)
     if not field.repeated:
-        return item
+        return encode_item
 
     def run(values: list[Any]) -> bytes:
-        return b"".join([item(value) for value in values])
+        return b"".join([encode_item(value) for value in values])
 
     return run
 
@@ -166,14 +166,14 @@ def _field_encoder(field: Field) -> _Encoder:
 def _map_encoder(field: Field) -> _Encoder:
     head = tag(field.number, BYTES)
     # An entry is a message: the key is field 1, and the value is field 2.
-    item = _item_encoder(field, number=2)
+    encode_item = _item_encoder(field, number=2)
     if field.scalar is Scalar.STRING:
         return _string_map_encoder(head)
 
     def run(values: Json) -> bytes:
         chunks = []
         for key in sorted(values):
-            entry = FIELD_1 + delimited(key.encode()) + item(values[key])
+            entry = FIELD_1 + delimited(key.encode()) + encode_item(values[key])
             chunks.append(head + delimited(entry))
         return b"".join(chunks)
 
@@ -206,8 +206,8 @@ def _item_encoder(field: Field, number: int) -> _Encoder:
             false = tag(number, VARINT) + b"\0"
             return lambda value: true if value else false
         case Scalar.INT32 | Scalar.INT64:
-            number_head = tag(number, VARINT)
-            return lambda value: number_head + varint(value)
+            varint_head = tag(number, VARINT)
+            return lambda value: varint_head + varint(value)
         case Scalar.DOUBLE:
             return _double_encoder(tag(number, FIXED64))
         case Scalar.MESSAGE:

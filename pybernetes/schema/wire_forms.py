@@ -46,7 +46,7 @@ from .wire_parts import (
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
-_INT32: Final = 1 << 32
+_INT32_RANGE: Final = 1 << 32
 
 _Encode = Callable[[Any], bytes]
 _Decode = Callable[[bytes], Any]
@@ -111,8 +111,8 @@ def _decode_timestamp(raw: bytes) -> datetime | None:
     if not raw:
         return None
     wire_fields = parts(raw)
-    seconds = signed(_number(wire_fields, 1))
-    nanos = signed(_number(wire_fields, 2))
+    seconds = signed(_varint_field(wire_fields, 1))
+    nanos = signed(_varint_field(wire_fields, 2))
     try:
         return _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
@@ -122,27 +122,27 @@ def _decode_timestamp(raw: bytes) -> datetime | None:
 def _decode_quantity(raw: bytes) -> str:
     if not raw:
         return "0"
-    return _text(parts(raw), 1)
+    return _string_field(parts(raw), 1)
 
 
 def _decode_int_or_string(raw: bytes) -> int | str:
     wire_fields = parts(raw)
-    match _number(wire_fields, 1):
-        case 0:
-            value = _number(wire_fields, 2)
-            if not value and (text := _text(wire_fields, 3)):
+    match _varint_field(wire_fields, 1):
+        case 0:  # an integer
+            value = _varint_field(wire_fields, 2)
+            if not value and (text := _string_field(wire_fields, 3)):
                 return text  # the sender left `type` unset; Go would drop the string
             # Read the low 32 bits as a signed integer.
-            value &= _INT32 - 1
-            return value - _INT32 if value >> 31 else value
-        case 1:
-            return _text(wire_fields, 3)
+            value &= _INT32_RANGE - 1
+            return value - _INT32_RANGE if value >> 31 else value
+        case 1:  # a string
+            return _string_field(wire_fields, 3)
         case _:
             raise WireError("impossible IntOrString.Type")
 
 
 def _decode_duration(raw: bytes) -> str:
-    return durations.format(signed(_number(parts(raw), 1)))
+    return durations.format(signed(_varint_field(parts(raw), 1)))
 
 
 def _decode_raw(raw: bytes) -> Any:
@@ -172,24 +172,24 @@ def _decode_strings(raw: bytes) -> list[str]:
     return strings
 
 
-def _number(wire_fields: Mapping[int, int | bytes], number: int) -> int:
-    value = wire_fields.get(number, 0)
+def _varint_field(wire_fields: Mapping[int, int | bytes], field_number: int) -> int:
+    value = wire_fields.get(field_number, 0)
     if not isinstance(value, int):
-        raise WireError(f"proto: wrong wireType = {BYTES} for field {number}")
+        raise WireError(f"proto: wrong wireType = {BYTES} for field {field_number}")
     return value
 
 
-def _text(wire_fields: Mapping[int, int | bytes], number: int) -> str:
-    value = wire_fields.get(number, b"")
+def _string_field(wire_fields: Mapping[int, int | bytes], field_number: int) -> str:
+    value = wire_fields.get(field_number, b"")
     if not isinstance(value, bytes):
-        raise WireError(f"proto: wrong wireType = 0 for field {number}")
+        raise WireError(f"proto: wrong wireType = 0 for field {field_number}")
     return value.decode()
 
 
 def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
     """Return the encoder of JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
-    schema, item_schema = _schema_fields(type_)
-    encode = encoder(schema)
+    schema_type, item_type = _schema_fields(type_)
+    encode = encoder(schema_type)
 
     def run(value: Any) -> bytes:
         if type_.json == "schema_or_bool":
@@ -198,28 +198,28 @@ def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
             return b"\x08\x01" if value else b"\x08\0"
         if isinstance(value, dict):
             return b"\x0a" + delimited(encode(value))
-        if item_schema is not None:
+        if item_type is not None:
             return b"".join([b"\x12" + delimited(encode(item)) for item in value])
         return b"".join([b"\x12" + delimited(item.encode()) for item in value])
 
     return run
 
 
-def _schema_decoder(type_: Type, nested: _DecodeNested) -> _Decode:
+def _schema_decoder(type_: Type, decode_nested: _DecodeNested) -> _Decode:
     """Return the decoder of JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
-    schema, item_schema = _schema_fields(type_)
+    schema_type, item_type = _schema_fields(type_)
 
     def run(raw: bytes) -> Any:
         wire_fields = _repeated_parts(raw)
         if type_.json == "schema_or_bool":
             if 2 in wire_fields:
-                return nested(schema, require_bytes(wire_fields[2][-1]))
-            return bool(_number(parts(raw), 1))
+                return decode_nested(schema_type, require_bytes(wire_fields[2][-1]))
+            return bool(_varint_field(parts(raw), 1))
         if 1 in wire_fields:
-            return nested(schema, require_bytes(wire_fields[1][-1]))
+            return decode_nested(schema_type, require_bytes(wire_fields[1][-1]))
         items = [require_bytes(item) for item in wire_fields.get(2, [])]
-        if item_schema is not None:
-            return [nested(schema, item) for item in items]
+        if item_type is not None:
+            return [decode_nested(schema_type, item) for item in items]
         return [item.decode() for item in items]
 
     return run
@@ -228,9 +228,9 @@ def _schema_decoder(type_: Type, nested: _DecodeNested) -> _Decode:
 def _schema_fields(type_: Type) -> tuple[Type, Type | None]:
     """Return the type of the schema, and that of the list's items if they are schemas, too."""
     types = {field.number: field.type for field in type_.own_fields}
-    schema = types[2] if type_.json == "schema_or_bool" else types[1]
-    assert schema is not None
-    return schema, types[2]
+    schema_type = types[2] if type_.json == "schema_or_bool" else types[1]
+    assert schema_type is not None
+    return schema_type, types[2]
 
 
 def _repeated_parts(raw: bytes) -> dict[int, list[int | bytes]]:
@@ -241,8 +241,8 @@ def _repeated_parts(raw: bytes) -> dict[int, list[int | bytes]]:
         start = offset
         tag, offset = read_varint(raw, offset)
         offset = skip(raw, offset, tag, len(raw))
-        for number, value in parts(raw[start:offset]).items():
-            wire_fields.setdefault(number, []).append(value)
+        for field_number, value in parts(raw[start:offset]).items():
+            wire_fields.setdefault(field_number, []).append(value)
     return wire_fields
 
 
@@ -252,10 +252,10 @@ def _plain_encoder(encode: _Encode) -> Callable[[Type, _EncodeType], _Encode]:
 
 
 def _plain_decoder(decode: _Decode) -> Callable[[Type, _DecodeNested], _Decode]:
-    return lambda type_, nested: decode
+    return lambda type_, decode_nested: decode
 
 
-FORMS_ENCODED: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
+FORM_ENCODER_FACTORIES: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
     "quantity": _plain_encoder(_encode_quantity),
     "time": _plain_encoder(_encode_time),
     "microtime": _plain_encoder(_encode_micro_time),
@@ -269,7 +269,7 @@ FORMS_ENCODED: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
 }
 """The encoder factory of each special JSON form."""
 
-FORMS_DECODED: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
+FORM_DECODER_FACTORIES: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
     "quantity": _plain_decoder(memoized(_decode_quantity)),
     "time": _plain_decoder(memoized(_decode_time)),
     "microtime": _plain_decoder(memoized(_decode_micro_time)),

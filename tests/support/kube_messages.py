@@ -76,11 +76,11 @@ def _fill(message: Any, type_: Type, tree: Json) -> None:
             child.SetInParent()
             _fill(child, field.type, tree)
             continue
-        if field.value or field.json == "creationTimestamp":
+        if field.is_struct_by_value or field.json == "creationTimestamp":
             child.SetInParent()
         value = tree.get(field.json)
         if value is None:
-            if field.value and field.type is not None and not field.type.json:
+            if field.is_struct_by_value and field.type is not None and not field.type.json:
                 _fill(child, field.type, {})
             continue
         if field.map:

@@ -51,7 +51,7 @@ def _message(type_: Type, random: Random, density: float, depth: int) -> Json:
 
 
 def _field(field: Field, random: Random, density: float, depth: int) -> Any:
-    count = random.randint(int(field.keep), ITEMS_MAX)
+    count = random.randint(int(field.keeps_empty), ITEMS_MAX)
     if field.map:
         return {
             random.choice(_TEXTS) + str(index): _value(field, random, density, depth)

@@ -13,46 +13,46 @@ Address = IPv4Address | IPv6Address
 _GROUPS_MAX: Final = 8
 
 
-def address(text: str) -> Address:
+def parse_address(text: str) -> Address:
     """Parse an IP address. Raises ValueError with Go's wording."""
     # The first separator decides the family: "." means IPv4, and ":" means IPv6.
-    separator = re.search("[.:%]", text)
-    kind = separator[0] if separator else ""
+    match = re.search("[.:%]", text)
+    separator = match[0] if match else ""
     try:
-        if kind == ".":
+        if separator == ".":
             return IPv4Address(text)
-        if kind == ":":
+        if separator == ":":
             return IPv6Address(text)
     except AddressValueError:
         pass
-    if kind == ".":
+    if separator == ".":
         reason = _ipv4_error(text)
-    elif kind == ":":
+    elif separator == ":":
         reason = _ipv6_error(text)
     else:
         reason = _unknown_family_error(text)
     raise ValueError(f"ParseAddr({quoted(text)}): {reason}")
 
 
-def network(text: str) -> tuple[Address, int]:
+def parse_network(text: str) -> tuple[Address, int]:
     """Parse a CIDR such as `10.0.0.1/8` into address and prefix length. Raises ValueError."""
-    before, slash, bits = text.rpartition("/")
+    address_text, slash, bits = text.rpartition("/")
     if not slash:
-        raise _not_a_network(text, "no '/'")
+        raise _network_error(text, "no '/'")
     try:
-        ip = address(before)
+        ip = parse_address(address_text)
     except ValueError as error:
-        raise _not_a_network(text, str(error)) from None
+        raise _network_error(text, str(error)) from None
     if isinstance(ip, IPv6Address) and ip.scope_id:
-        raise _not_a_network(text, "IPv6 zones cannot be present in a prefix")
+        raise _network_error(text, "IPv6 zones cannot be present in a prefix")
     if not re.fullmatch("0|[1-9][0-9]*", bits):
-        raise _not_a_network(text, f"bad bits after slash: {quoted(bits)}")
+        raise _network_error(text, f"bad bits after slash: {quoted(bits)}")
     if int(bits) > ip.max_prefixlen:
-        raise _not_a_network(text, "prefix length out of range")
+        raise _network_error(text, "prefix length out of range")
     return ip, int(bits)
 
 
-def _not_a_network(text: str, reason: str) -> ValueError:
+def _network_error(text: str, reason: str) -> ValueError:
     return ValueError(f"netip.ParsePrefix({quoted(text)}): {reason}")
 
 

@@ -14,7 +14,15 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ...machinery import names
 from ..errors import EvaluationError
-from ..overloads import TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled
+from ..overloads import (
+    COST_PER_CHARACTER,
+    Argument,
+    Estimate,
+    Library,
+    Overload,
+    bounded,
+    ceil_multiply,
+)
 from ..types import BOOL, STRING, CelType, opaque
 
 AUTHORIZER: Final = opaque("kubernetes.authorization.Authorizer")
@@ -165,13 +173,11 @@ def _setter(name: str, field: str, **costs: Any) -> Overload:
 
 
 def _selector_cost(length: int) -> int:
-    """Return the CEL cost of parsing a selector of `length` characters.
-
-    `scaled` multiplies and rounds up, `TRAVERSAL` is the cost of reading one character, and
-    `bounded` caps the sum at the highest possible cost.
-    """
-    requirements = scaled(length, 1 / _REQUIREMENT_LENGTH)
-    return bounded(_LIST_COST + scaled(length, TRAVERSAL) + requirements * _REQUIREMENT_COST)
+    """Return the CEL cost of parsing a selector of `length` characters."""
+    requirements = ceil_multiply(length, 1 / _REQUIREMENT_LENGTH)
+    return bounded(
+        _LIST_COST + ceil_multiply(length, COST_PER_CHARACTER) + requirements * _REQUIREMENT_COST
+    )
 
 
 def _selector_call_cost(_result: Any, _check: ResourceCheck, selector: str) -> int:
@@ -185,7 +191,11 @@ def _selector_estimate(_check: Argument, selector: Argument) -> Estimate:
 
 
 def _member(
-    name: str, result: CelType, function: Callable[..., Any], *types: CelType, cost: int = 1
+    name: str,
+    types: tuple[CelType, ...],
+    result: CelType,
+    function: Callable[..., Any],
+    cost: int = 1,
 ) -> Overload:
     """Declare a CEL method. `types` lists the receiver's type, and then the arguments' types."""
     return Overload(name, types, result, function, member=True, cost=cost)
@@ -193,10 +203,10 @@ def _member(
 
 AUTHORIZERS: Final = Library(
     (
-        _member("path", PATH_CHECK, _path, AUTHORIZER, STRING),
-        _member("group", GROUP_CHECK, GroupCheck, AUTHORIZER, STRING),
-        _member("serviceAccount", AUTHORIZER, _service_account, AUTHORIZER, STRING, STRING),
-        _member("resource", RESOURCE_CHECK, _resource, GROUP_CHECK, STRING),
+        _member("path", (AUTHORIZER, STRING), PATH_CHECK, _path),
+        _member("group", (AUTHORIZER, STRING), GROUP_CHECK, GroupCheck),
+        _member("serviceAccount", (AUTHORIZER, STRING, STRING), AUTHORIZER, _service_account),
+        _member("resource", (GROUP_CHECK, STRING), RESOURCE_CHECK, _resource),
         _setter("subresource", "subresource"),
         _setter("namespace", "namespace"),
         _setter("name", "name"),
@@ -206,12 +216,12 @@ AUTHORIZERS: Final = Library(
         _setter(
             "labelSelector", "label_selector", cost=_selector_call_cost, estimate=_selector_estimate
         ),
-        _member("check", DECISION, PathCheck.check, PATH_CHECK, STRING, cost=CHECK_COST),
-        _member("check", DECISION, ResourceCheck.check, RESOURCE_CHECK, STRING, cost=CHECK_COST),
-        _member("allowed", BOOL, lambda decision: decision.allowed, DECISION),
-        _member("errored", BOOL, lambda decision: bool(decision.error), DECISION),
-        _member("error", STRING, lambda decision: decision.error, DECISION),
-        _member("reason", STRING, lambda decision: decision.reason, DECISION),
+        _member("check", (PATH_CHECK, STRING), DECISION, PathCheck.check, cost=CHECK_COST),
+        _member("check", (RESOURCE_CHECK, STRING), DECISION, ResourceCheck.check, cost=CHECK_COST),
+        _member("allowed", (DECISION,), BOOL, lambda decision: decision.allowed),
+        _member("errored", (DECISION,), BOOL, lambda decision: bool(decision.error)),
+        _member("error", (DECISION,), STRING, lambda decision: decision.error),
+        _member("reason", (DECISION,), STRING, lambda decision: decision.reason),
     ),
     types=(AUTHORIZER, PATH_CHECK, GROUP_CHECK, RESOURCE_CHECK, DECISION),
 )

@@ -14,7 +14,16 @@ from typing import Any, ClassVar, Final
 from pybernetes.primitives.dataclass import dataclass
 
 from ...machinery import names
-from ..overloads import PATTERN, TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled
+from ..overloads import (
+    COST_PER_CHARACTER,
+    COST_PER_PATTERN_CHARACTER,
+    Argument,
+    Estimate,
+    Library,
+    Overload,
+    bounded,
+    ceil_multiply,
+)
 from ..types import STRING, CelType, list_of, opaque, optional_of
 from ..values import NONE, Optional
 from . import urls
@@ -60,13 +69,13 @@ def named(name: str) -> Optional:
     return Optional(Format(name, pattern_length))
 
 
-def validate(rule: Format, text: str) -> Optional:
+def validate(format_: Format, text: str) -> Optional:
     """Return a string's validation errors, or optional.none() if it is valid."""
-    messages = list(rule.errors(text))
+    messages = list(format_.errors(text))
     return Optional(messages) if messages else NONE
 
 
-def _prefix(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Messages]:
+def _prefix_check(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Messages]:
     """Return a rule for a name prefix, which may end in a dash because a suffix is appended.
 
     Kubernetes: `maskTrailingDash`, which replaces the last two characters by one.
@@ -74,7 +83,7 @@ def _prefix(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Mess
     return lambda text: rule(text[:-2] + "a" if len(text) > 1 and text[-1] == "-" else text)
 
 
-def _uri(text: str) -> Sequence[str]:
+def _check_uri(text: str) -> Sequence[str]:
     try:
         urls.check(text)
     except ValueError as error:
@@ -82,7 +91,7 @@ def _uri(text: str) -> Sequence[str]:
     return ()
 
 
-def _must(test: Callable[[str], object], message: str) -> Callable[[str], Sequence[str]]:
+def _check_that(test: Callable[[str], object], message: str) -> Callable[[str], Sequence[str]]:
     """Return a check that reports `message` for a string that fails `test`."""
     return lambda text: () if test(text) else (message,)
 
@@ -112,36 +121,34 @@ _RULES: Final[dict[str, tuple[int, Callable[[str], Sequence[str]]]]] = {
     "dns1123Subdomain": (60, names.dns1123_subdomain),
     "dns1035Label": (30, names.dns1035_label),
     "qualifiedName": (60, names.qualified_name),
-    "dns1123LabelPrefix": (30, _prefix(names.dns1123_label)),
-    "dns1123SubdomainPrefix": (60, _prefix(names.dns1123_subdomain)),
-    "dns1035LabelPrefix": (30, _prefix(names.dns1035_label)),
+    "dns1123LabelPrefix": (30, _prefix_check(names.dns1123_label)),
+    "dns1123SubdomainPrefix": (60, _prefix_check(names.dns1123_subdomain)),
+    "dns1035LabelPrefix": (30, _prefix_check(names.dns1035_label)),
     "labelValue": (40, names.label_value),
-    "uri": (1103, _uri),
-    "uuid": (70, _must(_UUID.fullmatch, "does not match the UUID format")),
-    "byte": (84, _must(_BASE64.fullmatch, "invalid base64")),
-    "date": (71, _must(_is_date, "invalid date")),
-    "datetime": (71, _must(_is_datetime, "invalid datetime")),
+    "uri": (1103, _check_uri),
+    "uuid": (70, _check_that(_UUID.fullmatch, "does not match the UUID format")),
+    "byte": (84, _check_that(_BASE64.fullmatch, "invalid base64")),
+    "date": (71, _check_that(_is_date, "invalid date")),
+    "datetime": (71, _check_that(_is_datetime, "invalid datetime")),
 }
 """The `pattern_length` and the check of each format."""
 
 
-def _cost(_result: Any, rule: Format, text: str) -> int:
-    """Return the cost of a `validate` call, which is priced like matching a regular expression.
-
-    TRAVERSAL and PATTERN are the costs per character of the text and of the pattern. `scaled`
-    multiplies and rounds up.
-    """
-    return scaled(len(text) + 1, TRAVERSAL) * scaled(rule.pattern_length, PATTERN)
+def _validate_cost(_result: Any, format_: Format, text: str) -> int:
+    """Return the cost of a `validate` call, which is priced like matching a regular expression."""
+    return ceil_multiply(len(text) + 1, COST_PER_CHARACTER) * ceil_multiply(
+        format_.pattern_length, COST_PER_PATTERN_CHARACTER
+    )
 
 
-def _estimate(_rule: Argument, text: Argument) -> Estimate:
-    """Return `_cost` for the longest possible text, before the expression is evaluated."""
-    text_cost = text.size.times(TRAVERSAL)
-    pattern_cost = scaled(_PATTERN_LENGTH_MAX, PATTERN)
+def _validate_estimate(_format: Argument, text: Argument) -> Estimate:
+    """Return `_validate_cost` for the longest possible text, at compile time."""
+    text_cost = text.size.worst_cost(COST_PER_CHARACTER)
+    pattern_cost = ceil_multiply(_PATTERN_LENGTH_MAX, COST_PER_PATTERN_CHARACTER)
     return Estimate(bounded(text_cost * pattern_cost))  # capped at the largest possible cost
 
 
-def _constant(name: str) -> Overload:
+def _format_getter(name: str) -> Overload:
     """Declare the CEL function that returns one format, such as `format.uuid()`."""
     pattern_length, _ = _RULES[name]
     named_format = Format(name, pattern_length)
@@ -151,15 +158,15 @@ def _constant(name: str) -> Overload:
 FORMATS: Final = Library(
     (
         Overload("format.named", (STRING,), optional_of(FORMAT), named),
-        *map(_constant, _RULES),
+        *map(_format_getter, _RULES),
         Overload(
             "validate",
             (FORMAT, STRING),
             optional_of(list_of(STRING)),
             validate,
             member=True,
-            cost=_cost,
-            estimate=_estimate,
+            cost=_validate_cost,
+            estimate=_validate_estimate,
         ),
     ),
     types=(FORMAT,),

@@ -92,13 +92,13 @@ def last_index_of(items: list[Any], value: Any) -> int:
 
 def slice_of(items: list[Any], start: int, end: int) -> list[Any]:
     """Return the slice from `start` up to `end`."""
-    call = f"cannot slice({start}, {end})"
+    prefix = f"cannot slice({start}, {end})"
     if start < 0 or end < 0:
-        raise EvaluationError(f"{call}, negative indexes not supported")
+        raise EvaluationError(f"{prefix}, negative indexes not supported")
     if start > end:
-        raise EvaluationError(f"{call}, start index must be less than or equal to end index")
+        raise EvaluationError(f"{prefix}, start index must be less than or equal to end index")
     if end > len(items):
-        raise EvaluationError(f"{call}, list is length {len(items)}")
+        raise EvaluationError(f"{prefix}, list is length {len(items)}")
     return items[start:end]
 
 
@@ -153,7 +153,7 @@ def _list_estimate(factor: float, size: Size) -> Estimate:
 
     A `Size` is a range of lengths, from `least` to `most`.
     """
-    worst_cost = size.times(factor) + _CALL_COST
+    worst_cost = size.worst_cost(factor) + _CALL_COST
     return Estimate(bounded(worst_cost), size)  # `bounded` caps it at UNBOUNDED
 
 
@@ -161,25 +161,25 @@ def _exact_size(size: int) -> Size:
     return Size(size, size)
 
 
-def _literal(argument: Argument, default: int) -> int:
+def _literal_or(argument: Argument, default: int) -> int:
     """Return an argument's value, at least 0, if it is an integer literal; else the default."""
     literal = argument.literal
     is_integer = isinstance(literal, int) and not isinstance(literal, bool)
     return max(literal, 0) if is_integer else default
 
 
-def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimate:
+def _slice_estimate(items: Argument, start: Argument, end: Argument) -> Estimate:
     """Estimate `slice`. A bound that is not a literal counts as the list's start or end."""
-    length = _literal(end, items.size.most) - _literal(start, 0)
+    length = _literal_or(end, items.size.most) - _literal_or(start, 0)
     return _list_estimate(1, _exact_size(length if length >= 0 else UNBOUNDED))
 
 
-def _estimated_flat(items: Argument, depth: Argument | None = None) -> Estimate:
-    levels = 1 if depth is None else _literal(depth, UNBOUNDED)
+def _flatten_estimate(items: Argument, depth: Argument | None = None) -> Estimate:
+    levels = 1 if depth is None else _literal_or(depth, UNBOUNDED)
     return _list_estimate(levels, items.size)
 
 
-def _flat_cost(_result: Any, items: list[Any], depth: int = 1) -> int:
+def _flatten_cost(_result: Any, items: list[Any], depth: int = 1) -> int:
     return len(items) * depth + _CALL_COST
 
 
@@ -196,12 +196,12 @@ def _distinct_cost(_result: Any, items: list[Any]) -> int:
     return _pairs_cost(items, _TEXT_PAIR_COST if is_text else _PAIR_COST)
 
 
-def _estimated_pairs(factor: float) -> Callable[[Argument], Estimate]:
+def _pairs_estimator(factor: float) -> Callable[[Argument], Estimate]:
     """Return the estimator of a function that costs `factor` for each pair of a list's items."""
     return lambda items: _list_estimate(factor, items.size.product(items.size))
 
 
-def _scan(
+def _scan_overload(
     name: str, parameters: tuple[CelType, ...], result: CelType, function: Callable[..., Any]
 ) -> Overload:
     """Return a member function that costs one visit of each item."""
@@ -217,17 +217,17 @@ def _scan(
 
 
 def _ordering_overloads(type_: CelType) -> tuple[Overload, ...]:
-    items = list_of(type_)
+    list_type = list_of(type_)
     factor = _TEXT_PAIR_COST if type_ in (STRING, BYTES) else _PAIR_COST
-    estimate = _estimated_pairs(factor)
+    estimate = _pairs_estimator(factor)
     return (
-        _scan("isSorted", (items,), BOOL, is_sorted),
-        _scan("max", (items,), type_, greatest),
-        _scan("min", (items,), type_, least),
+        _scan_overload("isSorted", (list_type,), BOOL, is_sorted),
+        _scan_overload("max", (list_type,), type_, greatest),
+        _scan_overload("min", (list_type,), type_, least),
         Overload(
             "sort",
-            (items,),
-            items,
+            (list_type,),
+            list_type,
             lambda values: ordered(values, keys=values),
             member=True,
             cost=lambda _result, values: _pairs_cost(values, factor),
@@ -235,7 +235,7 @@ def _ordering_overloads(type_: CelType) -> tuple[Overload, ...]:
         ),
         Overload(
             "@sortByAssociatedKeys",  # the macro `sortBy` expands to this
-            (_ANY_LIST, items),
+            (_ANY_LIST, list_type),
             _ANY_LIST,
             ordered,
             member=True,
@@ -245,19 +245,19 @@ def _ordering_overloads(type_: CelType) -> tuple[Overload, ...]:
     )
 
 
-def _sum(type_: CelType, function: Callable[..., Any]) -> Overload:
-    return _scan("sum", (list_of(type_),), type_, function)
+def _sum_overload(type_: CelType, function: Callable[..., Any]) -> Overload:
+    return _scan_overload("sum", (list_of(type_),), type_, function)
 
 
 LISTS: Final = Library(
     (
         *(overload for type_ in _COMPARABLE for overload in _ordering_overloads(type_)),
-        _sum(INT, total),
-        _sum(UINT, total_unsigned),
-        _sum(DOUBLE, lambda items: float(sum(items))),
-        _sum(DURATION, total_duration),
-        _scan("indexOf", (_ANY_LIST, _ITEM), INT, index_of),
-        _scan("lastIndexOf", (_ANY_LIST, _ITEM), INT, last_index_of),
+        _sum_overload(INT, total),
+        _sum_overload(UINT, total_unsigned),
+        _sum_overload(DOUBLE, lambda items: float(sum(items))),
+        _sum_overload(DURATION, total_duration),
+        _scan_overload("indexOf", (_ANY_LIST, _ITEM), INT, index_of),
+        _scan_overload("lastIndexOf", (_ANY_LIST, _ITEM), INT, last_index_of),
         Overload(
             "slice",
             (_ANY_LIST, INT, INT),
@@ -265,7 +265,7 @@ LISTS: Final = Library(
             slice_of,
             member=True,
             cost=_result_cost,
-            estimate=_estimated_slice,
+            estimate=_slice_estimate,
         ),
         Overload(
             "flatten",
@@ -273,8 +273,8 @@ LISTS: Final = Library(
             _ANY_LIST,
             flatten,
             member=True,
-            cost=_flat_cost,
-            estimate=_estimated_flat,
+            cost=_flatten_cost,
+            estimate=_flatten_estimate,
         ),
         Overload(
             "flatten",
@@ -282,8 +282,8 @@ LISTS: Final = Library(
             list_of(DYN),
             flatten,
             member=True,
-            cost=_flat_cost,
-            estimate=_estimated_flat,
+            cost=_flatten_cost,
+            estimate=_flatten_estimate,
         ),
         Overload(
             "reverse",
@@ -301,7 +301,7 @@ LISTS: Final = Library(
             distinct,
             member=True,
             cost=_distinct_cost,
-            estimate=_estimated_pairs(_PAIR_COST),
+            estimate=_pairs_estimator(_PAIR_COST),
         ),
         Overload(
             "lists.range",
@@ -309,7 +309,7 @@ LISTS: Final = Library(
             list_of(INT),
             range_of,
             cost=_result_cost,
-            estimate=lambda end: _list_estimate(1, _exact_size(_literal(end, UNBOUNDED))),
+            estimate=lambda end: _list_estimate(1, _exact_size(_literal_or(end, UNBOUNDED))),
         ),
     )
 )

@@ -1,11 +1,10 @@
 """The CEL IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP(self.address)`.
 
 A function's `cost` is charged for each call. Its `estimate` is the worst case, which is computed
-from the arguments' sizes when a rule is compiled. TRAVERSAL is the cost of reading one byte.
+from the arguments' sizes when a rule is compiled.
 
-`traversal(text)` is the cost of reading a string, and `size.times(factor)` is that of the longest
-possible one. `scaled` multiplies and rounds up, and `bounded` caps a cost. An `Overload` takes the
-function's name, argument types, result type and implementation; `member=True` makes it a method.
+An `Overload` takes the function's name, argument types, result type and implementation;
+`member=True` makes it a method.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library, ip.go and cidr.go.
 """
@@ -17,7 +16,16 @@ from typing import Any, ClassVar, Final
 from pybernetes.primitives.dataclass import dataclass
 
 from ..errors import EvaluationError
-from ..overloads import TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled, traversal
+from ..overloads import (
+    COST_PER_CHARACTER,
+    Argument,
+    Estimate,
+    Library,
+    Overload,
+    bounded,
+    ceil_multiply,
+    traversal_cost,
+)
 from ..types import BOOL, INT, STRING, CelType, opaque
 from . import addresses
 from .costs import read_cost, read_estimate
@@ -26,7 +34,7 @@ IP: Final = opaque("net.IP")
 CIDR: Final = opaque("net.CIDR")
 
 _LIMITED_BROADCAST: Final = IPv4Address("255.255.255.255")
-_BYTES_MAX: Final = 16
+_ADDRESS_BYTES_MAX: Final = 16
 """The size of the longest address, which is IPv6."""
 
 
@@ -46,21 +54,21 @@ class Cidr:
     cel_type: ClassVar[CelType] = CIDR
 
     address: addresses.Address
-    bits: int
+    prefix_bits: int
 
     @property
-    def size(self) -> int:
+    def prefix_bytes(self) -> int:
         """The prefix length in bytes, which determines the comparison cost."""
-        return -(-self.bits // 8)  # rounds up
+        return -(-self.prefix_bits // 8)  # rounds up
 
     def __str__(self) -> str:
-        return f"{self.address}/{self.bits}"
+        return f"{self.address}/{self.prefix_bits}"
 
 
 def ip(text: str) -> Ip:
     """Parse an IP address."""
     try:
-        address = addresses.address(text)
+        address = addresses.parse_address(text)
     except ValueError as error:
         quoted_text = addresses.quoted(text)
         detail = f"IP Address {quoted_text} parse error during conversion from string: {error}"
@@ -76,7 +84,7 @@ def ip(text: str) -> Ip:
 def cidr(text: str) -> Cidr:
     """Parse a CIDR."""
     try:
-        address, bits = addresses.network(text)
+        address, bits = addresses.parse_network(text)
         _reject_mapped(address, text)
     except (ValueError, EvaluationError) as error:
         reason = "network address parse error during conversion from string"
@@ -136,18 +144,18 @@ def contains_ip(network: Cidr, other: Ip | str) -> bool:
 def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
     """Return whether a CIDR fully contains another."""
     inner = cidr(other) if isinstance(other, str) else other
-    return network.bits <= inner.bits and _contains(network, inner.address)
+    return network.prefix_bits <= inner.prefix_bits and _contains(network, inner.address)
 
 
 def masked(network: Cidr) -> Cidr:
     """Return a CIDR with its host bits zeroed."""
-    host_bits = network.address.max_prefixlen - network.bits
+    host_bits = network.address.max_prefixlen - network.prefix_bits
     prefix = (int(network.address) >> host_bits) << host_bits
-    return Cidr(type(network.address)(prefix), network.bits)
+    return Cidr(type(network.address)(prefix), network.prefix_bits)
 
 
 def _contains(network: Cidr, address: addresses.Address) -> bool:
-    host_bits = network.address.max_prefixlen - network.bits
+    host_bits = network.address.max_prefixlen - network.prefix_bits
     return (
         network.address.version == address.version
         and int(network.address) >> host_bits == int(address) >> host_bits
@@ -155,31 +163,35 @@ def _contains(network: Cidr, address: addresses.Address) -> bool:
 
 
 def _canonical_cost(_result: Any, text: str) -> int:
-    return traversal(text, 2 * TRAVERSAL)
+    return traversal_cost(text, 2 * COST_PER_CHARACTER)
 
 
 def _canonical_estimate(text: Argument) -> Estimate:
-    return Estimate(text.size.times(2 * TRAVERSAL))
+    return Estimate(text.size.worst_cost(2 * COST_PER_CHARACTER))
 
 
 def _contains_ip_cost(_result: Any, network: Cidr, other: Any) -> int:
     """Charge for comparing two prefixes, and for parsing the argument if it is a string."""
-    parse_cost = traversal(other) if isinstance(other, str) else 0
-    return scaled(2 * network.size, TRAVERSAL) + parse_cost
+    parse_cost = traversal_cost(other) if isinstance(other, str) else 0
+    return ceil_multiply(2 * network.prefix_bytes, COST_PER_CHARACTER) + parse_cost
 
 
 def _contains_cidr_cost(result: Any, network: Cidr, other: Any) -> int:
-    return _contains_ip_cost(result, network, other) + scaled(network.size, TRAVERSAL) + 1
+    return (
+        _contains_ip_cost(result, network, other)
+        + ceil_multiply(network.prefix_bytes, COST_PER_CHARACTER)
+        + 1
+    )
 
 
 def _contains_ip_estimate(_network: Argument, other: Argument) -> Estimate:
-    parse_cost = other.size.times(TRAVERSAL) if other.type == STRING else 0
-    return Estimate(bounded(scaled(2 * _BYTES_MAX, TRAVERSAL) + parse_cost))
+    parse_cost = other.size.worst_cost(COST_PER_CHARACTER) if other.type == STRING else 0
+    return Estimate(bounded(ceil_multiply(2 * _ADDRESS_BYTES_MAX, COST_PER_CHARACTER) + parse_cost))
 
 
 def _contains_cidr_estimate(network: Argument, other: Argument) -> Estimate:
-    more = scaled(_BYTES_MAX, TRAVERSAL) + 1
-    return Estimate(bounded(_contains_ip_estimate(network, other).cost + more))
+    extra_cost = ceil_multiply(_ADDRESS_BYTES_MAX, COST_PER_CHARACTER) + 1
+    return Estimate(bounded(_contains_ip_estimate(network, other).cost + extra_cost))
 
 
 def _string_function(name: str, result: CelType, function: Callable[[str], Any]) -> Overload:
@@ -220,7 +232,7 @@ CIDRS: Final = Library(
         Overload("string", (CIDR,), STRING, str),
         Overload("ip", (CIDR,), IP, lambda network: Ip(network.address), member=True),
         Overload("masked", (CIDR,), CIDR, masked, member=True),
-        Overload("prefixLength", (CIDR,), INT, lambda network: network.bits, member=True),
+        Overload("prefixLength", (CIDR,), INT, lambda network: network.prefix_bits, member=True),
         *(
             Overload(
                 "containsIP",

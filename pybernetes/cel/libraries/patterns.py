@@ -9,15 +9,15 @@ from pybernetes.formats import regexps
 
 from ..errors import EvaluationError
 from ..overloads import (
-    PATTERN,
-    TRAVERSAL,
+    COST_PER_CHARACTER,
+    COST_PER_PATTERN_CHARACTER,
     Argument,
     Estimate,
     Library,
     Overload,
     Size,
     bounded,
-    scaled,
+    ceil_multiply,
 )
 from ..types import INT, STRING, list_of
 
@@ -49,11 +49,10 @@ def _compiled(pattern: str) -> regexps.Regexp:
 
 
 def _cost(_result: Any, text: str, pattern: str, *_limit: int) -> int:
-    """Return the cost of a finished call: the text's length times the pattern's, both weighted.
-
-    TRAVERSAL and PATTERN are the weights per character. `scaled` multiplies and rounds up.
-    """
-    return scaled(len(text) + 1, TRAVERSAL) * scaled(len(pattern), PATTERN)
+    """Return the cost of a finished call: the text's length times the pattern's, both weighted."""
+    return ceil_multiply(len(text) + 1, COST_PER_CHARACTER) * ceil_multiply(
+        len(pattern), COST_PER_PATTERN_CHARACTER
+    )
 
 
 def _estimate(text: Argument, pattern: Argument, *_limit: Argument) -> Estimate:
@@ -62,8 +61,8 @@ def _estimate(text: Argument, pattern: Argument, *_limit: Argument) -> Estimate:
     `bounded` caps a number at the value that stands for "unlimited".
     """
     text_length_max = text.size.most
-    text_cost = scaled(bounded(text_length_max + 1), TRAVERSAL)
-    pattern_cost = scaled(pattern.size.most, PATTERN)
+    text_cost = ceil_multiply(bounded(text_length_max + 1), COST_PER_CHARACTER)
+    pattern_cost = ceil_multiply(pattern.size.most, COST_PER_PATTERN_CHARACTER)
     return Estimate(cost=bounded(text_cost * pattern_cost), size=Size(0, text_length_max))
 
 

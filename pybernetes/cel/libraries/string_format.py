@@ -22,7 +22,7 @@ _DEFAULT_PRECISION: Final = 6
 _NON_FINITE_NAMES: Final = ("NaN", "Infinity", "-Infinity")
 _SUPERSCRIPT: Final = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹")
 
-_TYPES: Final = {
+_RUNTIME_TYPE_NAMES: Final = {
     "null": "null_type",
     "timestamp": "google.protobuf.Timestamp",
     "duration": "google.protobuf.Duration",
@@ -93,7 +93,7 @@ def _format_value(verb: str, value: Any, precision: int | None) -> str:
     is_integer = isinstance(value, int) and not isinstance(value, bool)
     match verb:
         case "s":
-            return _string(value)
+            return _format_as_string(value)
         case "d" if is_integer:
             return str(value)
         case "b" if isinstance(value, int):
@@ -101,20 +101,20 @@ def _format_value(verb: str, value: Any, precision: int | None) -> str:
         case "o" if is_integer:
             return format(value, "o")
         case "x" | "X" if is_integer or isinstance(value, str | bytes):
-            return _hexadecimal(value, verb)
+            return _format_hex(value, verb)
         case "f" | "e" if isinstance(value, float) or value in _NON_FINITE_NAMES:
-            return _number(float(value), verb, precision)
+            return _format_number(float(value), verb, precision)
     raise ValueError(_WRONG_TYPE_MESSAGES[verb].format(_type_name(value)))
 
 
-def _hexadecimal(value: int | str | bytes, verb: str) -> str:
+def _format_hex(value: int | str | bytes, verb: str) -> str:
     if isinstance(value, int):
         return format(value, verb)
     text = (value.encode() if isinstance(value, str) else value).hex()
     return text.upper() if verb == "X" else text
 
 
-def _number(value: float, verb: str, precision: int | None) -> str:
+def _format_number(value: float, verb: str, precision: int | None) -> str:
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):
@@ -128,12 +128,14 @@ def _number(value: float, verb: str, precision: int | None) -> str:
     return text.rjust(precision or 0)  # for `%e`, the precision acts as a width
 
 
-def _string(value: Any) -> str:
+def _format_as_string(value: Any) -> str:
     match value:
         case list():
-            return f"[{', '.join(map(_literal, value))}]"
+            return f"[{', '.join(map(_format_as_literal, value))}]"
         case dict():
-            members = sorted((_literal(key), _literal(item)) for key, item in value.items())
+            members = sorted(
+                (_format_as_literal(key), _format_as_literal(item)) for key, item in value.items()
+            )
             return "{" + ", ".join(f"{key}:{item}" for key, item in members) + "}"
         case None:
             return "null"
@@ -154,7 +156,7 @@ def _string(value: Any) -> str:
     raise ValueError(_WRONG_TYPE_MESSAGES["s"].format(_type_name(value)))
 
 
-def _literal(value: Any) -> str:
+def _format_as_literal(value: Any) -> str:
     """Format an element of a list or map as a CEL literal."""
     match value:
         case str():
@@ -170,7 +172,7 @@ def _literal(value: Any) -> str:
         case float():
             return f'"{format_double(value)}"'
     try:
-        return _string(value)
+        return _format_as_string(value)
     except ValueError:
         raise ValueError(f"no formatting function for {_type_name(value)}") from None
 
@@ -184,4 +186,4 @@ def _decode(value: bytes) -> str:
 
 def _type_name(value: Any) -> str:
     name = type_of(value).name
-    return _TYPES.get(name, name)
+    return _RUNTIME_TYPE_NAMES.get(name, name)

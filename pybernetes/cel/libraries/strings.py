@@ -3,7 +3,6 @@
 Positions count characters. Each function has a cost that is charged when it runs, and an estimate:
 its worst-case cost and result length, from the `least` and `most` lengths of its arguments.
 
-In an estimate, `size.times(TRAVERSAL)` is the cost of reading the longest possible string once, and
 `bounded` caps a number at UNBOUNDED. At run time, `costs.check_length` raises CostExceeded before
 a string is built that is too long for the cost limit.
 
@@ -15,7 +14,16 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from ..errors import EvaluationError
-from ..overloads import TRAVERSAL, UNBOUNDED, Argument, Estimate, Library, Overload, Size, bounded
+from ..overloads import (
+    COST_PER_CHARACTER,
+    UNBOUNDED,
+    Argument,
+    Estimate,
+    Library,
+    Overload,
+    Size,
+    bounded,
+)
 from ..types import DYN, INT, STRING, CelType, list_of
 from . import costs
 from .string_format import format_string
@@ -28,7 +36,7 @@ _SPACE: Final = (
 
 _LOWER: Final = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 _UPPER: Final = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
-_QUOTED: Final = str.maketrans(
+_QUOTE_ESCAPES: Final = str.maketrans(
     {
         "\a": "\\a",
         "\b": "\\b",
@@ -83,9 +91,9 @@ def upper_ascii(text: str) -> str:
 def replace(text: str, old: str, new: str, count: int = -1) -> str:
     """Replace all occurrences of a substring, or the first `count`."""
     if len(new) > len(old):
-        times = text.count(old)
-        times = min(times, count) if count >= 0 else times
-        costs.check_length(len(text) + times * (len(new) - len(old)))
+        replacements = text.count(old)
+        replacements = min(replacements, count) if count >= 0 else replacements
+        costs.check_length(len(text) + replacements * (len(new) - len(old)))
     return text.replace(old, new, max(count, -1))
 
 
@@ -126,7 +134,7 @@ def join(parts: list[str], separator: str = "") -> str:
 
 def quote(text: str) -> str:
     """Return a string as a quoted CEL literal."""
-    return '"' + text.translate(_QUOTED) + '"'
+    return '"' + text.translate(_QUOTE_ESCAPES) + '"'
 
 
 def _estimate_replace(text: Argument, old: Argument, new: Argument, *_: Argument) -> Estimate:
@@ -140,7 +148,7 @@ def _estimate_replace(text: Argument, old: Argument, new: Argument, *_: Argument
     else:
         matches_max = -(-size // old_length_min)  # rounded up
         longest = matches_max * new_length_max
-    return Estimate(text.size.times(2 * TRAVERSAL), Size(0, bounded(longest)))
+    return Estimate(text.size.worst_cost(2 * COST_PER_CHARACTER), Size(0, bounded(longest)))
 
 
 def _estimate_split(text: Argument, _separator: Argument, *limit: Argument) -> Estimate:
@@ -148,7 +156,7 @@ def _estimate_split(text: Argument, _separator: Argument, *limit: Argument) -> E
     # The limit is optional, and its value is known only if it is written as a literal.
     if limit and limit[0].literal is not None:
         most = limit[0].literal if limit[0].literal >= 0 else UNBOUNDED
-    return Estimate(text.size.times(2 * TRAVERSAL), Size(0, most))
+    return Estimate(text.size.worst_cost(2 * COST_PER_CHARACTER), Size(0, most))
 
 
 def _estimate_join(parts: Argument, *separator: Argument) -> Estimate:
@@ -158,13 +166,13 @@ def _estimate_join(parts: Argument, *separator: Argument) -> Estimate:
     # `separator` has zero or one element.
     length += sum(max(count - 1, 0) * between.size.most for between in separator)
     size = Size(0, bounded(length))
-    return Estimate(size.times(TRAVERSAL), size)
+    return Estimate(size.worst_cost(COST_PER_CHARACTER), size)
 
 
 def _estimate_quote(text: Argument) -> Estimate:
     # Two quotes are added, and at worst every character is escaped.
     size = Size(text.size.least + 2, bounded(text.size.most * 2 + 2))
-    return Estimate(text.size.times(TRAVERSAL), size)
+    return Estimate(text.size.worst_cost(COST_PER_CHARACTER), size)
 
 
 def _member(
@@ -185,9 +193,9 @@ def _member(
     )
 
 
-_TEXTS: Final = list_of(STRING)
-_REWRITE: Final = (costs.read_cost, costs.rewrite_estimate)
-_SEARCH: Final = (costs.scan_cost, costs.scan_estimate)
+_STRING_LIST: Final = list_of(STRING)
+_REWRITE_COSTS: Final = (costs.read_cost, costs.rewrite_estimate)
+_SEARCH_COSTS: Final = (costs.scan_cost, costs.scan_estimate)
 _ONE_STRING = (STRING,)
 _TWO_STRINGS = (STRING, STRING)
 _THREE_STRINGS = (STRING, STRING, STRING)
@@ -196,12 +204,14 @@ STRINGS: Final = Library(
     (
         # The arguments: CEL name, function, result type, cost functions, and then the signatures.
         *_member("charAt", char_at, STRING, None, (STRING, INT)),
-        *_member("indexOf", index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
-        *_member("lastIndexOf", last_index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
-        *_member("lowerAscii", lower_ascii, STRING, _REWRITE, _ONE_STRING),
-        *_member("upperAscii", upper_ascii, STRING, _REWRITE, _ONE_STRING),
-        *_member("trim", trim, STRING, _REWRITE, _ONE_STRING),
-        *_member("substring", substring, STRING, _REWRITE, (STRING, INT), (STRING, INT, INT)),
+        *_member("indexOf", index_of, INT, _SEARCH_COSTS, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
+        *_member(
+            "lastIndexOf", last_index_of, INT, _SEARCH_COSTS, _TWO_STRINGS, (*_TWO_STRINGS, INT)
+        ),
+        *_member("lowerAscii", lower_ascii, STRING, _REWRITE_COSTS, _ONE_STRING),
+        *_member("upperAscii", upper_ascii, STRING, _REWRITE_COSTS, _ONE_STRING),
+        *_member("trim", trim, STRING, _REWRITE_COSTS, _ONE_STRING),
+        *_member("substring", substring, STRING, _REWRITE_COSTS, (STRING, INT), (STRING, INT, INT)),
         *_member(
             "replace",
             replace,
@@ -213,7 +223,7 @@ STRINGS: Final = Library(
         *_member(
             "split",
             split,
-            _TEXTS,
+            _STRING_LIST,
             (costs.copy_cost, _estimate_split),
             _TWO_STRINGS,
             (*_TWO_STRINGS, INT),
@@ -223,8 +233,8 @@ STRINGS: Final = Library(
             join,
             STRING,
             (costs.write_cost, _estimate_join),
-            (_TEXTS,),
-            (_TEXTS, STRING),
+            (_STRING_LIST,),
+            (_STRING_LIST, STRING),
         ),
         *_member(
             "format",

@@ -22,7 +22,7 @@ _HOST_ESCAPE: Final = re.compile("%(?!25)[0-7][0-9A-Fa-f]")
 _NOT_IN_HOST: Final = re.compile(r"""[^A-Za-z0-9\-_.~!$&'()*+,;=:\[\]<>"%\x80-\U0010ffff]""")
 _USER: Final = re.compile(r"[A-Za-z0-9\-._:~!$&'()*+,;=%@]*")
 _PORT: Final = re.compile("(?::[0-9]*)?")
-_PATH: Final = re.compile(r"[A-Za-z0-9\-_.~$&+,/:;=@!'()*\[\]%]*")
+_ESCAPED_PATH: Final = re.compile(r"[A-Za-z0-9\-_.~$&+,/:;=@!'()*\[\]%]*")
 """A path that needs no further escaping."""
 _PATH_SAFE: Final = "$&+,/:;=@~"
 """The punctuation that stays as it is when a path is escaped."""
@@ -77,7 +77,7 @@ def parse(text: str) -> Url:
     # fragment: `#top` would end up in the path or the query.
     check(text)
     before, _, fragment = text.partition("#")
-    url = _read(before, text, may_lack_scheme=True)
+    url = _split_url(before, text, may_lack_scheme=True)
     if problem := _escape_error(fragment):
         raise _parse_error(text, problem)
     return replace(url, fragment=fragment)
@@ -85,10 +85,10 @@ def parse(text: str) -> Url:
 
 def check(text: str) -> None:
     """Raise ValueError unless a string is a valid request URI: an absolute URL or path."""
-    _read(text, text, may_lack_scheme=False)
+    _split_url(text, text, may_lack_scheme=False)
 
 
-def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
+def _split_url(text: str, original: str, *, may_lack_scheme: bool) -> Url:
     """Split a URL into its parts. Raises ValueError, whose message quotes `original`.
 
     With `may_lack_scheme`, `//host/path` has a host; otherwise all of it is a path.
@@ -114,14 +114,14 @@ def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
     if may_have_host and rest.startswith("//"):
         authority, slash, rest = rest[2:].partition("/")
         rest = slash + rest
-        user, host = _authority(authority, original)
+        user, host = _parse_authority(authority, original)
     if problem := _escape_error(rest):
         raise _parse_error(original, problem)
-    path = rest if _PATH.fullmatch(rest) else quote(unquote(rest), safe=_PATH_SAFE)
+    path = rest if _ESCAPED_PATH.fullmatch(rest) else quote(unquote(rest), safe=_PATH_SAFE)
     return Url(scheme, user=user, host=host, path=path, query=query)
 
 
-def _authority(text: str, original: str) -> tuple[str, str]:
+def _parse_authority(text: str, original: str) -> tuple[str, str]:
     """Return the user and the host of `user@host:port`; the host includes the port."""
     user, at_sign, host = text.rpartition("@")
     if "[" in host:
@@ -154,7 +154,7 @@ def _host_error(host: str) -> str:
     if "[" in host:
         literal = unquote(host[host.rindex("[") + 1 : host.rindex("]")])
         try:
-            if addresses.address(literal).version == 4:
+            if addresses.parse_address(literal).version == 4:
                 return "invalid IP-literal"
         except ValueError as error:
             return f"invalid host: {error}"

@@ -133,7 +133,7 @@ def edit_of(type_: Type, obj: Json, random: Random, below: str = "") -> Edit:
 
 def _edit(field: Field, value: Any, path: tuple[str | int, ...], random: Random) -> Edit:
     is_struct = field.type is not None and not field.type.json
-    is_top = len(path) == 1 and field.single
+    is_top = len(path) == 1 and field.is_single
     if is_struct and (value or is_top) and random.random() < (0.97 if is_top else 0.8):
         if field.repeated and isinstance(value, list):
             index = random.randrange(len(value))
@@ -163,7 +163,7 @@ def _choose(type_: Type, present: Json, random: Random) -> Field:
 def _zero(field: Field) -> Any:
     if field.type is None:
         return ZERO[field.scalar]
-    time = "0001-01-01T00:00:00Z" if field.value else None
+    time = "0001-01-01T00:00:00Z" if field.is_struct_by_value else None
     return {"quantity": 0, "intorstring": 0, "time": time}.get(field.type.json, {})
 
 

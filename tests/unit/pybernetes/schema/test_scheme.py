@@ -65,4 +65,8 @@ def test_fields_carry_kubernetes_numbers_and_rules() -> None:
     ports = LOADED.types["core.v1.ServiceSpec"].fields["ports"]
     assert (ports.number, ports.merge_key, ports.keys) == (1, "port", ("port", "protocol"))
     cluster_ip = LOADED.types["core.v1.ServiceSpec"].fields["clusterIP"]
-    assert (cluster_ip.number, cluster_ip.scalar, cluster_ip.presence) == (3, Scalar.STRING, False)
+    assert (cluster_ip.number, cluster_ip.scalar, cluster_ip.has_presence) == (
+        3,
+        Scalar.STRING,
+        False,
+    )
