@@ -26,8 +26,6 @@ structured-merge-diff merge/update.go.
 from collections.abc import Callable
 from typing import Final
 
-import orjson
-
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -36,7 +34,7 @@ from . import apply, fieldsets
 from .apply import Differences
 from .entries import UPDATE, Manager, Managers, Owned, capped
 from .fieldsets import LEAF, Fields, Path
-from .nulls import has_nulls, with_nulls
+from .nulls import has_empty_list, has_nulls, with_nulls
 from .shapes import empty, of_type
 from .types import Type
 
@@ -60,9 +58,6 @@ _SYSTEM_FIELDS: Final[Fields] = {
     },
 }
 """Server-managed fields, which have no manager."""
-
-_EMPTY_LIST_MEMBER: Final = b":[]"
-"""Occurs in the compact JSON of any object that has an empty list as a member, at any depth."""
 
 
 Convert = Callable[[Json, str], tuple[Type, Json] | None]
@@ -238,7 +233,7 @@ class _VersionConverter:
         compares_with_nulls = adds_nulls and has_nulls(type_)
         # `apply.compare` adds Go's nulls as it goes, which is cheap. That does not cover an empty
         # old object, or an empty list, which is null once it is stored.
-        if compares_with_nulls and (not old or _EMPTY_LIST_MEMBER in orjson.dumps((old, new))):
+        if compares_with_nulls and (not old or has_empty_list((old, new))):
             old = with_nulls(type_, old, is_stored=True) if old else old
             new = with_nulls(type_, new)
             compares_with_nulls = False

@@ -38,6 +38,11 @@ def with_nulls(type_: Type, tree: Any, *, is_stored: bool = False) -> Any:
     return _copy_with_nulls(type_, tree, is_stored)
 
 
+def has_empty_list(value: Any) -> bool:
+    """Return whether any object in a value has an empty list as a member, at any depth."""
+    return b":[]" in orjson.dumps(value)  # the JSON is faster to search than the tree
+
+
 @cache
 def own_nulls(type_: Type) -> dict[str, None]:
     """Return the members that are null in an empty value of a type. Must not be modified."""

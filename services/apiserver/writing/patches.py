@@ -17,7 +17,7 @@ from pybernetes.schema import golang
 from pybernetes.schema.managed import without_managers
 from pybernetes.schema.merge import MalformedPatchError, strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
-from pybernetes.schema.nulls import with_nulls
+from pybernetes.schema.nulls import has_empty_list, with_nulls
 from pybernetes.schema.types import Type
 
 from ..core import trees
@@ -139,7 +139,7 @@ class Patch:
         # Kubernetes patches the object as Go encodes it, where some unset fields and empty lists
         # are null. A JSON patch can refer to those nulls. A merge needs them only in place of an
         # empty list, which would otherwise look as if the client had sent it.
-        if self._patch_type is PatchType.JSON or _has_empty_list(tree):
+        if self._patch_type is PatchType.JSON or has_empty_list(without_managers(tree)):
             tree = with_nulls(self._schema, tree, is_stored=True)
         match self._patch_type:
             case PatchType.JSON:
@@ -157,11 +157,6 @@ class Patch:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:
                 raise AssertionError("server-side apply is not handled as a plain patch")
-
-
-def _has_empty_list(tree: Json) -> bool:
-    """Return whether a field is an empty list. The JSON is faster to search than the tree."""
-    return b":[]" in orjson.dumps(without_managers(tree))
 
 
 def _check_custom_version(patched: Json, type_: Type) -> None:
