@@ -132,13 +132,13 @@ class Owner:
         self.requests.append((request.method.encode(), request.target, body))
         await reply.respond(200, (("X-Method", request.method),), b"ok")
 
-    def opened(self, connection: Http1Connection) -> None:
+    def register_http1(self, connection: Http1Connection) -> None:
         """Do nothing: the test checks the timeouts itself."""
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
         return self._tasks.create_task(coroutine)
 
-    def closed(self, connection: Http1Connection) -> None:
+    def unregister_http1(self, connection: Http1Connection) -> None:
         """Do nothing: connections are not counted."""
 
 

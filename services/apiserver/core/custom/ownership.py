@@ -35,7 +35,7 @@ class _Object(Shape):
         """Return the shape of the member `name`."""
         return self.properties.get(name, self.additional)
 
-    def names(self, name: str) -> bool:
+    def declares(self, name: str) -> bool:
         """Return whether `name` is a declared property, as opposed to a map key."""
         return name in self.properties
 
@@ -48,7 +48,7 @@ class _Anything(Shape):
     def at(self, name: str) -> Shape:
         return self
 
-    def names(self, name: str) -> bool:
+    def declares(self, name: str) -> bool:
         return False
 
 
