@@ -52,7 +52,7 @@ class _SignerAuthorization:
         # A write without a user comes from the API server itself.
         if user is None or not self.needs_authorization(attributes):
             return
-        signer = trees.text(attributes.old, "spec.signerName")
+        signer = trees.text_at(attributes.old, "spec.signerName")
         if await may_use_signer(self._authorizers, user, self.signer_verb, signer):
             return
         reason = f'user not permitted to {self.signer_verb} requests with signerName "{signer}"'
@@ -96,9 +96,9 @@ class CertificateSubjectRestriction:
         return target == ("create", GROUP, "certificatesigningrequests", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        if trees.text(attributes.new, "spec.signerName") != well_known.CLIENT_SIGNER:
+        if trees.text_at(attributes.new, "spec.signerName") != well_known.CLIENT_SIGNER:
             return
-        pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
+        pem = base64.b64decode(trees.text_at(attributes.new, "spec.request"))
         # The organizations ("O") of a certificate's subject become the user's groups.
         if MASTERS in certificate_rules.subject_values(pem, "O"):
             reason = f"use of {well_known.CLIENT_SIGNER} signer with {MASTERS} group is not allowed"

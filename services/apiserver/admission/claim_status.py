@@ -37,8 +37,8 @@ class ResourceClaimStatus:
         if user is None:
             return
         causes = []
-        new_status = trees.members(attributes.new, "status")
-        old_status = trees.members(attributes.old, "status")
+        new_status = trees.dict_at(attributes.new, "status")
+        old_status = trees.dict_at(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
         changes_binding = any(
             not equal(new_status.get(part), old_status.get(part))
@@ -99,8 +99,8 @@ def _claim_access(verb: str, subresource: str, namespace: str = "", name: str = 
 
 def _changed_drivers(new_status: Json, old_status: Json) -> list[str]:
     """Return the drivers of the entries of `devices` that were added, changed or removed."""
-    new_devices = trees.items(new_status, "devices")
-    old_devices = trees.items(old_status, "devices")
+    new_devices = trees.list_at(new_status, "devices")
+    old_devices = trees.list_at(old_status, "devices")
     changed = (
         device
         for device in (*new_devices, *old_devices)
@@ -114,5 +114,5 @@ def _is_on_allocated_node(user: Requester, status: Json) -> bool:
     # A pod's service account token names the pod's node, in the user's extra attributes.
     nodes = list(dict(user.extra).get(NODE_NAME, ()))
     term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}
-    terms = trees.items(status, "allocation.nodeSelector.nodeSelectorTerms")
+    terms = trees.list_at(status, "allocation.nodeSelector.nodeSelectorTerms")
     return account_of(user.name) is not None and len(nodes) == 1 and terms == [term]

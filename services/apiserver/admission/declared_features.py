@@ -22,8 +22,8 @@ class NodeDeclaredFeatureValidator(ResizePlugin):
         from pybernetes.api.core_v1 import PodSpec  # slow to import
         from pybernetes.rules import declared_features
 
-        old = msgspec.convert(trees.members(attributes.old, "spec"), PodSpec)
-        new = msgspec.convert(trees.members(attributes.new, "spec"), PodSpec)
+        old = msgspec.convert(trees.dict_at(attributes.old, "spec"), PodSpec)
+        new = msgspec.convert(trees.dict_at(attributes.new, "spec"), PodSpec)
         node_name = new.node_name
         required = declared_features.required_by_update(old, new)
         if not node_name or not required:
@@ -32,7 +32,7 @@ class NodeDeclaredFeatureValidator(ResizePlugin):
         node = self._objects.of(NODES).get(paths.key(NODES, "", node_name))
         if node is None:
             raise attributes.forbidden(f'node "{node_name}" not found')
-        declared = trees.items(node.tree(), "status.declaredFeatures")
+        declared = trees.list_at(node.tree(), "status.declaredFeatures")
         if missing := ", ".join(feature for feature in required if feature not in declared):
             raise attributes.forbidden(
                 f"pod update requires features {missing} which are not available"

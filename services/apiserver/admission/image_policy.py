@@ -46,7 +46,7 @@ class ImagePolicyWebhook:
 
     def __init__(self, configuration: Json, clock: Clock) -> None:
         """Raises ValueError for an invalid configuration."""
-        config = trees.members(configuration, "imagePolicy")
+        config = trees.dict_at(configuration, "imagePolicy")
         if not config.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
         self._remote, self._url = load_webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
@@ -75,10 +75,10 @@ class ImagePolicyWebhook:
             # `annotate` adds an annotation to the current request's audit event.
             request_notes.annotate(f"{_ANNOTATION_PREFIX}failed-open", "true")
             return
-        for key, text in trees.members(status, "auditAnnotations").items():
+        for key, text in trees.dict_at(status, "auditAnnotations").items():
             request_notes.annotate(f"{_ANNOTATION_PREFIX}{key}", str(text))
         if status.get("allowed") is not True:
-            reason = trees.text(status, "reason")
+            reason = trees.text_at(status, "reason")
             detail = f"image policy webhook backend denied one or more images: {reason}"
             unexplained_detail = "one or more images rejected by webhook backend"
             raise attributes.forbidden(detail if reason else unexplained_detail)
@@ -140,7 +140,7 @@ def _review_spec(attributes: Attributes) -> Json:
         ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
     )
     containers = [
-        container for field in container_fields for container in trees.items(pod, f"spec.{field}")
+        container for field in container_fields for container in trees.list_at(pod, f"spec.{field}")
     ]
     annotations = {
         key: text

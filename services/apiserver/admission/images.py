@@ -58,5 +58,5 @@ def _has_new_images(attributes: Attributes) -> bool:
 
 def _images(pod: Json | None) -> set[str]:
     parts = ("initContainers", "containers", "ephemeralContainers")
-    containers = (container for part in parts for container in trees.items(pod, f"spec.{part}"))
+    containers = (container for part in parts for container in trees.list_at(pod, f"spec.{part}"))
     return {container.get("image") or "" for container in containers}

@@ -75,9 +75,9 @@ class LoopbackEndpoints:
 def _addresses(tree: Json | None) -> Iterator[tuple[str, str]]:
     """Yield the field path and the value of every address."""
     for path, endpoint in trees.indexed(tree or {}, "endpoints"):
-        for index, address in enumerate(trees.items(endpoint, "addresses")):
+        for index, address in enumerate(trees.list_at(endpoint, "addresses")):
             yield f"{path}.addresses[{index}]", address
     for path, subset in trees.indexed(tree or {}, "subsets"):
         for field in ("addresses", "notReadyAddresses"):
             for address_path, address in trees.indexed(subset, field, f"{path}."):
-                yield f"{address_path}.ip", trees.text(address, "ip")
+                yield f"{address_path}.ip", trees.text_at(address, "ip")

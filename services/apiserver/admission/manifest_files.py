@@ -109,7 +109,7 @@ class ManifestDirectory:
         policies_by_name = objects[self._resources[0]]
         bindings_by_name = objects[self._resources[-1]]
         for name, binding in bindings_by_name.items():
-            policy = trees.text(binding, "spec.policyName")
+            policy = trees.text_at(binding, "spec.policyName")
             if policy and policy not in policies_by_name:
                 raise ValueError(
                     f'binding "{name}" references policy "{policy}" which does not exist in the '
@@ -122,11 +122,11 @@ class ManifestDirectory:
 
     def _validated_objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
         """Yield the defaulted and validated objects of a document, which may be a list."""
-        version = trees.text(tree, "apiVersion")
-        kind = trees.text(tree, "kind")
+        version = trees.text_at(tree, "apiVersion")
+        kind = trees.text_at(tree, "kind")
         if kind.endswith("List"):
             implied_type = {"apiVersion": version, "kind": kind.removesuffix("List")}
-            for item in trees.items(tree, "items"):
+            for item in trees.list_at(tree, "items"):
                 yield from self._validated_objects(
                     implied_type | item if isinstance(item, dict) else item
                 )
@@ -137,7 +137,7 @@ class ManifestDirectory:
         served = self._settings.resources.find(resource.group, resource.version, resource.plural)
         tree = normalised(tree, served.type, FieldValidation.STRICT).tree
         _check_static(tree)
-        trees.members(tree, "metadata").pop("resourceVersion", None)
+        trees.dict_at(tree, "metadata").pop("resourceVersion", None)
         # Complete and validate the object in place, as a create request would. Nothing is stored.
         self._preparer.prepare_create(tree, served, "", Options())
         # The extra key STATIC tells admission that the object comes from a file.
@@ -156,7 +156,9 @@ def _check_static(tree: Json) -> None:
     for field in ("spec.paramKind", "spec.paramRef"):
         if trees.at(tree, field) is not None:
             raise ValueError(f'"{name}": {field} is not supported for static manifests')
-    if any(trees.at(webhook, "clientConfig.service") for webhook in trees.items(tree, "webhooks")):
+    if any(
+        trees.at(webhook, "clientConfig.service") for webhook in trees.list_at(tree, "webhooks")
+    ):
         raise ValueError(
             f'"{name}": clientConfig.service is not supported for static manifests; use '
             "clientConfig.url instead"

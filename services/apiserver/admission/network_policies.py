@@ -36,7 +36,7 @@ class NetworkPolicyEnforcement:
         # not enforce policies. It is None without the annotation. The cache holds objects in
         # segments, and the empty key prefix selects them all.
         states = [
-            trees.members(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
+            trees.dict_at(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
             for segment in self._caches.of(NODES).segments("")
             for node in segment.entries
             if SIMULATED not in node.labels

@@ -93,13 +93,13 @@ def _controller_by_class(classes: Iterable[Json]) -> dict[str, str]:
     """
     builtin = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
     return builtin | {
-        trees.name_of(ingress_class): trees.text(ingress_class, "spec.controller")
+        trees.name_of(ingress_class): trees.text_at(ingress_class, "spec.controller")
         for ingress_class in classes
     }
 
 
 def _newest_first(tree: Json) -> tuple[float, str]:
-    created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
+    created = timestamps.parse(trees.text_at(tree, "metadata.creationTimestamp"))
     return -created.timestamp(), trees.name_of(tree)
 
 
@@ -114,8 +114,8 @@ class DenyServiceExternalIPs:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for an address that the service did not have before."""
-        new = set(trees.items(attributes.new, "spec.externalIPs"))
-        old = set(trees.items(attributes.old, "spec.externalIPs"))
+        new = set(trees.list_at(attributes.new, "spec.externalIPs"))
+        old = set(trees.list_at(attributes.old, "spec.externalIPs"))
         if not new <= old:
             reason = "Use of external IPs is denied by admission control"
             raise attributes.forbidden(reason)

@@ -47,7 +47,7 @@ class NodeRestriction:
         if resource == POD_CERTIFICATES:
             await self._caches.catch_up()  # a cached pod may be an earlier one with the same name
         pod = await self._referenced_pod(attributes)
-        node_uid = trees.text(await self._find_object(_NODES, "", node), "metadata.uid")
+        node_uid = trees.text_at(await self._find_object(_NODES, "", node), "metadata.uid")
         write = NodeWrite(
             node=node,
             verb=attributes.verb,
@@ -80,9 +80,9 @@ class NodeRestriction:
         if attributes.subresource == "eviction":
             name = attributes.name or trees.name_of(attributes.new)
         elif attributes.subresource == "token":
-            name = trees.text(attributes.new, "spec.boundObjectRef.name")
+            name = trees.text_at(attributes.new, "spec.boundObjectRef.name")
         elif attributes.resource == POD_CERTIFICATES:
-            name = trees.text(attributes.new, "spec.podName")
+            name = trees.text_at(attributes.new, "spec.podName")
         return await self._find_object(_PODS, attributes.namespace, name)
 
     async def _find_object(self, resource: Resource, namespace: str, name: str) -> Json | None:
@@ -101,11 +101,11 @@ class NodeRestriction:
         """Return why a node may not request this pod certificate; None if it may."""
         from ..core.auth import pod_identity
 
-        account_name = trees.text(write.new, "spec.serviceAccountName")
+        account_name = trees.text_at(write.new, "spec.serviceAccountName")
         account = await self._find_object(_ACCOUNTS, write.namespace, account_name)
         if violation := pod_identity.violation(write, account):
             return violation
-        signer = trees.text(write.new, "spec.signerName")
+        signer = trees.text_at(write.new, "spec.signerName")
         if pod_identity.mounts_signer(write.pod, signer):
             return None
         # For a signer that the pod does not mount, the node needs an explicit permission.
@@ -147,15 +147,17 @@ class NodeRestriction:
         """Return the token audiences that the CSI drivers of the pod's volumes request."""
         pod = write.pod or {}
         audiences = list[str]()
-        drivers = {trees.text(volume, "csi.driver") for volume in trees.items(pod, "spec.volumes")}
+        drivers = {
+            trees.text_at(volume, "csi.driver") for volume in trees.list_at(pod, "spec.volumes")
+        }
         for resource, name in pod_references.of_pod(pod):
             if resource == pod_references.CLAIMS:
                 pvc = await self._find_object(_PVCS, write.namespace, name)
-                pv = await self._find_object(_PVS, "", trees.text(pvc, "spec.volumeName"))
-                drivers.add(trees.text(pv, "spec.csi.driver"))
+                pv = await self._find_object(_PVS, "", trees.text_at(pvc, "spec.volumeName"))
+                drivers.add(trees.text_at(pv, "spec.csi.driver"))
         for name in drivers:
-            requests = trees.items(
+            requests = trees.list_at(
                 await self._find_object(_DRIVERS, "", name), "spec.tokenRequests"
             )
-            audiences += [trees.text(request, "audience") for request in requests]
+            audiences += [trees.text_at(request, "audience") for request in requests]
         return audiences

@@ -35,8 +35,8 @@ class OwnerReferencesPermissionEnforcement:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for ownerReferences that the user may not set."""
         user = attributes.user
-        owners = trees.items(attributes.new, _OWNER_REFERENCES)
-        old_owners = trees.items(attributes.old, _OWNER_REFERENCES)
+        owners = trees.list_at(attributes.new, _OWNER_REFERENCES)
+        old_owners = trees.list_at(attributes.old, _OWNER_REFERENCES)
         if user is None or owners == old_owners:
             return
         resource = attributes.resource
@@ -85,7 +85,7 @@ class OwnerReferencesPermissionEnforcement:
 
         Otherwise the verdict does not depend on the user, so the key is a constant.
         """
-        return None if trees.items(attributes.new, _OWNER_REFERENCES) else ""
+        return None if trees.list_at(attributes.new, _OWNER_REFERENCES) else ""
 
     def _finalizers_access(self, owner: Json, attributes: Attributes) -> Access:
         """Return the access required to set blockOwnerDeletion on an owner."""

@@ -38,7 +38,7 @@ class TaintNodesByCondition:
 
     async def admit(self, attributes: Attributes) -> None:
         spec = trees.ensure(attributes.new or {}, "spec")
-        taints = trees.items(spec, "taints")
+        taints = trees.list_at(spec, "taints")
         is_tainted = any(_NOT_READY_TAINT.items() <= taint.items() for taint in taints)
         if not is_tainted:
             spec["taints"] = [*taints, dict(_NOT_READY_TAINT)]
@@ -62,10 +62,10 @@ class PodTopologyLabels:
     async def admit(self, attributes: Attributes) -> None:
         new = attributes.new
         if attributes.subresource:  # `new` is a Binding
-            is_node = trees.text(new, "target.kind") == "Node"
-            node = trees.text(new, "target.name") if is_node else ""
+            is_node = trees.text_at(new, "target.kind") == "Node"
+            node = trees.text_at(new, "target.name") if is_node else ""
         else:
-            node = trees.text(new, "spec.nodeName")
+            node = trees.text_at(new, "spec.nodeName")
         node_entry = self._objects.of(NODES).get(paths.key(NODES, "", node)) if node else None
         if node_entry is None or new is None:
             return
@@ -77,7 +77,7 @@ class PodTopologyLabels:
 
     def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only for pods without a node (most pods), because node labels may change."""
-        return None if trees.text(attributes.new, "spec.nodeName") else _CONSTANT_CACHE_KEY
+        return None if trees.text_at(attributes.new, "spec.nodeName") else _CONSTANT_CACHE_KEY
 
 
 class PodNodeSelector:
@@ -87,7 +87,7 @@ class PodNodeSelector:
 
     def __init__(self, objects: Objects, configuration: Json) -> None:
         self._objects = objects
-        self._selectors = trees.members(configuration, "podNodeSelectorPluginConfig")
+        self._selectors = trees.dict_at(configuration, "podNodeSelectorPluginConfig")
         """The allowed labels of each namespace, and the entry `clusterDefaultNodeSelector`."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -97,14 +97,14 @@ class PodNodeSelector:
         """Merge the namespace's selector into the pod's. Raises Forbidden on a conflict."""
         spec = trees.ensure(attributes.new or {}, "spec")
         required = await self._namespace_selector(attributes)
-        pod_selector = trees.members(spec, "nodeSelector")
+        pod_selector = trees.dict_at(spec, "nodeSelector")
         _check_no_conflict(attributes, required, pod_selector)
         spec["nodeSelector"] = {**required, **pod_selector}
         await self.validate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a selector that the namespace does not allow."""
-        node_selector = trees.members(attributes.new, "spec.nodeSelector")
+        node_selector = trees.dict_at(attributes.new, "spec.nodeSelector")
         _check_no_conflict(attributes, await self._namespace_selector(attributes), node_selector)
         allowed = selector_of(self._selectors.get(attributes.namespace) or "")
         if allowed and not node_selector.items() <= allowed.items():
@@ -163,7 +163,7 @@ class LimitPodHardAntiAffinityTopology:
 
     async def validate(self, attributes: Attributes) -> None:
         path = "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution"
-        for term in trees.items(attributes.new, path):
+        for term in trees.list_at(attributes.new, path):
             if (key := term.get("topologyKey")) != well_known.HOSTNAME:
                 reason = (
                     "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey "

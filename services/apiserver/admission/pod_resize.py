@@ -38,7 +38,7 @@ class PodResizeValidator(ResizePlugin):
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
         pod = attributes.new
-        node_name = trees.text(attributes.new, "spec.nodeName")
+        node_name = trees.text_at(attributes.new, "spec.nodeName")
         if pod is None or not node_name:
             return
         if trees.at(pod, "metadata.generation") == trees.at(attributes.old, "metadata.generation"):
@@ -52,7 +52,7 @@ class PodResizeValidator(ResizePlugin):
                 f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
             )
             raise _forbidden(attributes, detail, "UnsupportedPlatform")
-        allocatable = trees.members(node.tree(), "status.allocatable")
+        allocatable = trees.dict_at(node.tree(), "status.allocatable")
         if shortages := "; ".join(_shortages(pod, allocatable)):
             detail = f"node didn't have enough allocatable resources: {shortages}"
             raise _forbidden(attributes, detail, "NodeCapacity")

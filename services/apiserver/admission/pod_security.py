@@ -41,15 +41,15 @@ class PodSecurity:
         """`configuration` is a PodSecurityConfiguration. Raises ValueError if it is invalid."""
         self._objects = objects
         self._clock = clock
-        defaults = trees.members(configuration, "defaults")
+        defaults = trees.dict_at(configuration, "defaults")
         self._default_policy, causes = levels.default_policy(defaults, minor)
         if causes:
             message = "; ".join(f"{cause.field}: {cause.message}" for cause in causes)
             raise ValueError(f"PodSecurity: {message}")
-        self._exempt_users = frozenset(trees.items(configuration, "exemptions.usernames"))
-        self._exempt_namespaces = frozenset(trees.items(configuration, "exemptions.namespaces"))
+        self._exempt_users = frozenset(trees.list_at(configuration, "exemptions.usernames"))
+        self._exempt_namespaces = frozenset(trees.list_at(configuration, "exemptions.namespaces"))
         self._exempt_runtime_classes = frozenset(
-            trees.items(configuration, "exemptions.runtimeClasses")
+            trees.list_at(configuration, "exemptions.runtimeClasses")
         )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -88,7 +88,7 @@ class PodSecurity:
         pod = attributes.new if is_pod else templates.template_of(group_resource, attributes.new)
         if pod is None:
             return
-        if trees.text(pod, "spec.runtimeClassName") in self._exempt_runtime_classes:
+        if trees.text_at(pod, "spec.runtimeClassName") in self._exempt_runtime_classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
         verdict = enforcement.evaluate_pod(pod, policy, label_errors, is_pod=is_pod)
@@ -164,7 +164,7 @@ class PodSecurity:
         pods = enforcement.prioritize_pods(
             tree
             for tree in (entry.tree() for entry in entries)
-            if trees.text(tree, "spec.runtimeClassName") not in self._exempt_runtime_classes
+            if trees.text_at(tree, "spec.runtimeClassName") not in self._exempt_runtime_classes
         )
         pods_check = enforcement.ExistingPodsCheck(namespace, policy.enforce)
         checked = 0

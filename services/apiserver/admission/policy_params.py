@@ -56,17 +56,17 @@ class PolicyParamAccess:
             return
         if all(trees.at(new, path) == trees.at(old, path) for path in (field, "spec.policyName")):
             return  # the update refers to the same params as before
-        params = trees.members(new, field)
+        params = trees.dict_at(new, field)
         if policy_resource is not None:
             # The kind of the params is in the binding's policy, which may have just been written.
             # Wait until the watch caches have all acknowledged writes, then read it from there.
             await self._caches.catch_up()
-            key = paths.key(policy_resource, "", trees.text(new, "spec.policyName"))
+            key = paths.key(policy_resource, "", trees.text_at(new, "spec.policyName"))
             entry = self._caches.of(policy_resource).get(key)
             policy = entry.tree() if entry else None
-            kind = trees.members(policy, "spec.paramKind")
+            kind = trees.dict_at(policy, "spec.paramKind")
             access = self._read_access(
-                kind, trees.text(params, "namespace"), trees.text(params, "name")
+                kind, trees.text_at(params, "namespace"), trees.text_at(params, "name")
             )
             detail = (
                 f'does not have "{access.verb}" permission on the object referenced by paramRef'
@@ -90,7 +90,7 @@ class PolicyParamAccess:
         If the server does not serve the kind, the user needs that permission on all resources.
         """
         group, _, version = (kind.get("apiVersion") or f"{ALL}/{ALL}").rpartition("/")
-        served = self._resources.by_kind(group, version, trees.text(kind, "kind"))
+        served = self._resources.by_kind(group, version, trees.text_at(kind, "kind"))
         return Access(
             verb="get" if name else "list",
             group=group,

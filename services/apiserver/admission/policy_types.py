@@ -57,9 +57,9 @@ class PolicyTypes:
         return resolved.resource if resolved is not None else None
 
     def _params_type(self, policy: Json) -> "CelType | None":
-        kind = trees.members(policy, "spec.paramKind")
-        group, _, version = trees.text(kind, "apiVersion").rpartition("/")
-        resolved = self._resources.by_kind(group, version, trees.text(kind, "kind"))
+        kind = trees.dict_at(policy, "spec.paramKind")
+        group, _, version = trees.text_at(kind, "apiVersion").rpartition("/")
+        resolved = self._resources.by_kind(group, version, trees.text_at(kind, "kind"))
         return self._type_of(resolved.resource) if resolved is not None else None
 
     def _type_of(self, resource: Resource) -> "CelType | None":

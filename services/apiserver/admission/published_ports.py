@@ -55,7 +55,7 @@ class PublishedPorts:
         if ANNOTATION not in changed:
             return
         text = new[ANNOTATION]
-        ports = {port.get("port") for port in trees.items(attributes.new, "spec.ports")}
+        ports = {port.get("port") for port in trees.list_at(attributes.new, "spec.ports")}
         try:
             for published in published_ports.parse(text):
                 if published.port not in ports:

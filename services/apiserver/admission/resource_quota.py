@@ -100,7 +100,7 @@ class ResourceQuota:
         for quota_tree in changed:
             key, stored_quota = quotas_by_name[trees.name_of(quota_tree)]
             # The update is conditional on the revision at which the quota was read.
-            revision = int(trees.text(stored_quota, "metadata.resourceVersion"))
+            revision = int(trees.text_at(stored_quota, "metadata.resourceVersion"))
             attributes.charge.updates[key] = KeyValue(key, value_of(quota_tree), revision)
 
     def _claim_usage(self, namespace: str, attributes: Attributes) -> quota.Amounts:
@@ -109,7 +109,8 @@ class ResourceQuota:
         now = self._clock.now()
         classes = self._caches.of(DEVICE_CLASSES).select(paths.prefix(DEVICE_CLASSES), Selection())
         extended_resource_by_class = {
-            entry.name: trees.text(entry.tree(), "spec.extendedResourceName") for entry in classes
+            entry.name: trees.text_at(entry.tree(), "spec.extendedResourceName")
+            for entry in classes
         }
         pod = self._charged_pod(namespace, attributes.resource, claim)
         charged = {} if pod is None else quota.usage(quota.PODS, pod, now)
@@ -128,7 +129,7 @@ class ResourceQuota:
         if entry is None:
             return None
         pod = entry.tree()
-        if trees.text(pod, "metadata.uid") != pod_uid:
+        if trees.text_at(pod, "metadata.uid") != pod_uid:
             return None
         prefix = paths.collection(claim_resource, namespace)
         existing_claims = self._caches.of(claim_resource).select(prefix, Selection(namespace))
@@ -177,7 +178,7 @@ class ResourceQuota:
 def _owning_pod(claim: Json) -> tuple[str, str] | None:
     """Return name and UID of the pod for whose extended resources a ResourceClaim was created."""
     if trees.annotations_of(claim).get(device_claims.EXTENDED_CLAIM) == "true":
-        for ref in trees.items(claim, "metadata.ownerReferences"):
+        for ref in trees.list_at(claim, "metadata.ownerReferences"):
             if ref.get("controller") and (ref["apiVersion"], ref["kind"]) == ("v1", "Pod"):
                 return ref["name"], ref["uid"]
     return None

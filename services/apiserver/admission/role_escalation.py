@@ -78,7 +78,7 @@ class RoleEscalation:
             reason = escalation.refusal(user.name, user.groups, missing)
             return errors.forbidden(attributes.resource, attributes.name, reason)
         has_aggregation_rule = any(
-            trees.items(tree, "aggregationRule.clusterRoleSelectors") for tree in (new, old)
+            trees.list_at(tree, "aggregationRule.clusterRoleSelectors") for tree in (new, old)
         )
         if has_aggregation_rule and _uncovered(held_grants, _CLUSTER_ADMIN_GRANTS):
             reason = "must have cluster-admin privileges to use the aggregationRule"

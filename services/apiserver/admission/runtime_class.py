@@ -26,14 +26,14 @@ class RuntimeClass:
 
     async def admit(self, attributes: Attributes) -> None:
         """Apply the RuntimeClass to the pod. Raises Forbidden if it is missing or conflicts."""
-        spec = trees.members(attributes.new, "spec")
+        spec = trees.dict_at(attributes.new, "spec")
         runtime = await self._class_of(attributes, spec)
         if runtime is not None and (reason := runtime_classes.complete(spec, runtime)):
             raise attributes.forbidden(reason)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the pod's overhead differs from the RuntimeClass's."""
-        spec = trees.members(attributes.new, "spec")
+        spec = trees.dict_at(attributes.new, "spec")
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return
         if reason := runtime_classes.fault(spec, await self._class_of(attributes, spec)):
@@ -45,7 +45,7 @@ class RuntimeClass:
         It is 0 if the pod names no class. It is None, which prevents caching, if the class is
         missing.
         """
-        name = trees.text(attributes.new, "spec.runtimeClassName")
+        name = trees.text_at(attributes.new, "spec.runtimeClassName")
         if not name:
             return 0
         entry = self._objects.of(CLASSES).get(paths.key(CLASSES, "", name))

@@ -57,7 +57,7 @@ class ServiceAccount:
             violations = mountable_secrets.mirror_pod_violations(pod)
         else:
             if attributes.subresource:  # the rest was admitted before, and cannot be changed
-                added = trees.items(pod, "spec.ephemeralContainers")
+                added = trees.list_at(pod, "spec.ephemeralContainers")
                 pod = {"spec": {"ephemeralContainers": added}}
             violations = mountable_secrets.violations(pod, await self._require_account(attributes))
         if violation := next(violations, ""):
@@ -69,13 +69,13 @@ class ServiceAccount:
         None, for a missing ServiceAccount, forbids reuse. The pod may still be malformed here.
         """
         key = paths.key(
-            ACCOUNTS, attributes.namespace, _account_name(trees.members(attributes.new, "spec"))
+            ACCOUNTS, attributes.namespace, _account_name(trees.dict_at(attributes.new, "spec"))
         )
         entry = self._caches.of(ACCOUNTS).get(key)
         return entry.revision if entry is not None else None
 
     async def _require_account(self, attributes: Attributes) -> Json:
-        name = _account_name(trees.members(attributes.new, "spec"))
+        name = _account_name(trees.dict_at(attributes.new, "spec"))
         account = await self._find_account(attributes.namespace, name)
         if account is None:
             raise attributes.forbidden(

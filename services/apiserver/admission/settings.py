@@ -62,7 +62,7 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
         if configuration is None and plugin.get("path"):
             configuration = _load(path.parent / plugin["path"])
         configurations[name] = configuration or {}
-        if name.endswith("AdmissionWebhook") and trees.text(configuration, "kubeConfigFile"):
+        if name.endswith("AdmissionWebhook") and trees.text_at(configuration, "kubeConfigFile"):
             log.warning("kubeConfigFile is not supported: webhooks get no credentials", plugin=name)
     return configurations
 

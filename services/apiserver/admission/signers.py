@@ -44,7 +44,7 @@ class ClusterTrustBundleAttest:
         user = attributes.user
         new = attributes.new
         old = attributes.old
-        signer = trees.text(new, _SIGNER)
+        signer = trees.text_at(new, _SIGNER)
         if user is None or not signer:  # without a user, the API server itself is writing
             return
         if new and old and only_gc_fields_changed(new, old):
@@ -76,10 +76,10 @@ class PodCertificateSigning:
         user = attributes.user
         new = attributes.new
         old = attributes.old
-        if user is None or trees.members(new, "status") == trees.members(old, "status"):
+        if user is None or trees.dict_at(new, "status") == trees.dict_at(old, "status"):
             return
-        signer = trees.text(old, _SIGNER)
-        not_before = trees.text(new, _NOT_BEFORE)
+        signer = trees.text_at(old, _SIGNER)
+        not_before = trees.text_at(new, _NOT_BEFORE)
         if not_before and abs(timestamps.parse(not_before) - self._clock.now()) >= SKEW_MAX:
             detail = "must be set to within 5 minutes of kube-apiserver's current time"
             cause = checks.invalid(_NOT_BEFORE, not_before, detail)

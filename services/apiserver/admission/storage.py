@@ -62,7 +62,7 @@ class DefaultStorageClass:
         everything = Selection()
         entries = self._caches.of(CLASSES).select(paths.prefix(CLASSES), everything)
         for tree in (entry.tree() for entry in entries):
-            created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
+            created = timestamps.parse(trees.text_at(tree, "metadata.creationTimestamp"))
             yield trees.name_of(tree), created.timestamp(), trees.annotations_of(tree)
 
 
@@ -106,7 +106,7 @@ class PersistentVolumeClaimResize:
         old = attributes.old
         if new is None or old is None or not _grows(new, old):
             return
-        if trees.text(old, "status.phase") != "Bound":
+        if trees.text_at(old, "status.phase") != "Bound":
             raise self._forbidden(attributes, "Only bound persistent volume claims can be expanded")
         class_name = _class_of(new)
         class_entry = (
@@ -136,4 +136,4 @@ def _grows(new: Json, old: Json) -> bool:
 def _class_of(pvc: Json) -> str:
     """Return the name of a PVC's StorageClass. The beta annotation overrides the field."""
     annotated = trees.annotations_of(pvc).get(well_known.BETA_STORAGE_CLASS)
-    return trees.text(pvc, "spec.storageClassName") if annotated is None else annotated
+    return trees.text_at(pvc, "spec.storageClassName") if annotated is None else annotated

@@ -1,7 +1,7 @@
 """The admission plugins that add or restrict the tolerations of pods.
 
-`attributes.new` is the request's pod as JSON, which `admit` changes in place. `trees.members` and
-`trees.items` return the object or the list at a dotted path, or an empty one.
+`attributes.new` is the request's pod as JSON, which `admit` changes in place. `trees.dict_at` and
+`trees.list_at` return the object or the list at a dotted path, or an empty one.
 
 A plugin's `cache_key` stands for all that its result depends on besides the pod: "" if there is
 nothing else, and None if the result must not be cached.
@@ -50,9 +50,9 @@ class DefaultTolerationSeconds:
         return _handles_pods(verb, resource, subresource)
 
     async def admit(self, attributes: Attributes) -> None:
-        spec = trees.members(attributes.new, "spec")
-        existing_tolerations = trees.items(spec, "tolerations")
-        owners = trees.items(attributes.new, "metadata.ownerReferences")
+        spec = trees.dict_at(attributes.new, "spec")
+        existing_tolerations = trees.list_at(spec, "tolerations")
+        owners = trees.list_at(attributes.new, "metadata.ownerReferences")
         is_controlled = any(owner.get("controller") for owner in owners)
         seconds = self._controlled_seconds if is_controlled else self._seconds
         if added := tolerations.missing(existing_tolerations, seconds):
@@ -72,7 +72,7 @@ class ExtendedResourceToleration:
         return _handles_pods(verb, resource, subresource)
 
     async def admit(self, attributes: Attributes) -> None:
-        spec = trees.members(attributes.new, "spec")
+        spec = trees.dict_at(attributes.new, "spec")
         if all_tolerations := tolerations.for_extended_resources(spec):
             spec["tolerations"] = all_tolerations
 
@@ -110,12 +110,12 @@ class PodTolerationRestriction:
             key = well_known.MEMORY_PRESSURE
             added = [*added, {"key": key, "operator": "Exists", "effect": "NoSchedule"}]
         if added:
-            spec["tolerations"] = tolerations.merged(trees.items(spec, "tolerations"), added)
+            spec["tolerations"] = tolerations.merged(trees.list_at(spec, "tolerations"), added)
         await self.validate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
-        pod_tolerations = trees.items(attributes.new, "spec.tolerations")
+        pod_tolerations = trees.list_at(attributes.new, "spec.tolerations")
         from_namespace: Sequence[Json] | None = ()
         if pod_tolerations:
             from_namespace = await self._namespace_tolerations(attributes, _ALLOWLIST_ANNOTATION)

@@ -51,7 +51,7 @@ class VerticalScaling:
             return
         owners = set(self._owners(pod, attributes.namespace))
         for vpa in sorted((entry.tree() for entry in autoscalers), key=_oldest_first):
-            target = _group_kind_name(trees.members(vpa, "spec.targetRef"))
+            target = _group_kind_name(trees.dict_at(vpa, "spec.targetRef"))
             if target in owners and vertical_scaling.mode_of(vpa) != "Off":
                 limit_ranges = [
                     entry.tree() for entry in self._entries_in(RANGES, attributes.namespace)
@@ -77,7 +77,7 @@ class VerticalScaling:
         """Yield the group, kind and name of each controller above a pod, the nearest first."""
         obj: Json | None = pod
         while obj is not None:
-            refs = trees.items(obj, "metadata.ownerReferences")
+            refs = trees.list_at(obj, "metadata.ownerReferences")
             owner = next((ref for ref in refs if ref.get("controller")), None)
             if owner is None:
                 return
@@ -93,7 +93,7 @@ class VerticalScaling:
 def _set_recommended_resources(pod: Json, vpa: Json, limit_ranges: Sequence[Json]) -> None:
     """Set the recommended resources in place, within the LimitRanges, and annotate the pod."""
     updates = []
-    for number, container in enumerate(trees.items(pod, "spec.containers")):
+    for number, container in enumerate(trees.list_at(pod, "spec.containers")):
         resources = vertical_scaling.resources_of(container, vpa, limit_ranges)
         if resources is not None:
             container["resources"] = resources
@@ -106,10 +106,10 @@ def _set_recommended_resources(pod: Json, vpa: Json, limit_ranges: Sequence[Json
 
 
 def _oldest_first(vpa: Json) -> tuple[str, str]:
-    return trees.text(vpa, "metadata.creationTimestamp"), trees.name_of(vpa)
+    return trees.text_at(vpa, "metadata.creationTimestamp"), trees.name_of(vpa)
 
 
 def _group_kind_name(reference: Json) -> tuple[str, str, str]:
     """Return the group, kind and name of an object reference."""
-    group = trees.text(reference, "apiVersion").rpartition("/")[0]
-    return group, trees.text(reference, "kind"), trees.text(reference, "name")
+    group = trees.text_at(reference, "apiVersion").rpartition("/")[0]
+    return group, trees.text_at(reference, "kind"), trees.text_at(reference, "name")

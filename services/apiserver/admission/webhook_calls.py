@@ -168,7 +168,7 @@ class WebhookCalls:
         except ValueError as error:
             raise _CallError(str(error), BadRequest.http_code) from None
         review = reviews.review(version, uid, await self._admission_request(invocation, attributes))
-        config = trees.members(hook.config, "clientConfig")
+        config = trees.dict_at(hook.config, "clientConfig")
         try:
             response = await self._settings.webhooks.call(config, review, hook.timeout_s)
         except ApiError as error:

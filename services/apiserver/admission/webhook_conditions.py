@@ -24,7 +24,7 @@ class Conditions:
         self._ignores_faults = webhook.get("failurePolicy") == "Ignore"
         self._conditions = {
             condition["name"]: compiler.compile(condition["expression"], (BOOL,))
-            for condition in trees.items(webhook, "matchConditions")
+            for condition in trees.list_at(webhook, "matchConditions")
         }
 
     async def are_met(

@@ -87,7 +87,7 @@ class _Webhooks:
     def _load_hooks(self, configurations: Iterable[Json]) -> "Hooks | None":
         """Return the configurations' webhooks, if any, and drop the metrics of deleted ones."""
         current = list(configurations)
-        names = {hook["name"] for config in current for hook in trees.items(config, "webhooks")}
+        names = {hook["name"] for config in current for hook in trees.list_at(config, "webhooks")}
         self._settings.metrics.keep_only(self._stage, names)
         if not current:
             return None

@@ -68,7 +68,9 @@ class AuthorizationWebhook:
             return self._failure_verdict()
         is_denied = status.get("denied") is True
         is_allowed = status.get("allowed") is True and not is_denied
-        verdict = Verdict(allowed=is_allowed, reason=trees.text(status, "reason"), denied=is_denied)
+        verdict = Verdict(
+            allowed=is_allowed, reason=trees.text_at(status, "reason"), denied=is_denied
+        )
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
         key_length = len(user_key) + len(access.path) + len(access.name)
         if ttl_s and key_length <= CHARACTERS_MAX:

@@ -107,7 +107,7 @@ def _callers(
         anonymous = Anonymous(everywhere=config.anonymous_auth)
     if anonymous_section is not None:
         paths = frozenset(
-            condition["path"] for condition in trees.items(anonymous_section, "conditions")
+            condition["path"] for condition in trees.list_at(anonymous_section, "conditions")
         )
         everywhere = anonymous_section.get("enabled") is True and not paths
         anonymous = Anonymous(everywhere=everywhere, paths=paths)

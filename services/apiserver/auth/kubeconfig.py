@@ -17,16 +17,16 @@ from ..core import trees
 def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     """Return the webhook's client and URL. Raises ValueError for an invalid file."""
     cluster, user = map(dict, cluster_and_user(file))
-    url = trees.text(cluster, "server")
+    url = trees.text_at(cluster, "server")
     if not url:
         raise ValueError(f"{file}: clusters: server: Required value")
     headers = {}
     # `content` returns the bytes of the file that a key names, or of its inline form `KEY-data`. It
     # returns b"" if the entry has neither.
-    if token := trees.text(user, "token") or content(file, user, "tokenFile").decode().strip():
+    if token := trees.text_at(user, "token") or content(file, user, "tokenFile").decode().strip():
         headers["Authorization"] = f"Bearer {token}"
-    elif trees.text(user, "username"):
-        pair = f"{user['username']}:{trees.text(user, 'password')}"
+    elif trees.text_at(user, "username"):
+        pair = f"{user['username']}:{trees.text_at(user, 'password')}"
         headers["Authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
     return Remote(_tls(file, cluster, user), timeout_s, headers), url
 

@@ -139,7 +139,7 @@ class Nodes:
 
     def _on_node_owned_object(self, plural: str, change: ObjectChange) -> None:
         """Record the node that an object belongs to through its `spec.nodeName`."""
-        node = trees.text(_tree(change), "spec.nodeName")
+        node = trees.text_at(_tree(change), "spec.nodeName")
         self._graph.set_owned(plural, change.entry.name, node, change.entry.namespace)
 
 

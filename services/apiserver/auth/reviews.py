@@ -94,12 +94,12 @@ class Reviews:
         return {**review, "status": status}
 
     async def _token_status(self, review: Json) -> Json:
-        token = trees.text(review, "spec.token")
+        token = trees.text_at(review, "spec.token")
         if not token:
             raise BadRequest("token is required for TokenReview in authentication")
-        audiences = [str(audience) for audience in trees.items(review, "spec.audiences")]
+        audiences = [str(audience) for audience in trees.list_at(review, "spec.audiences")]
         # If the token is rejected, the response repeats the rest of the status that was sent.
-        sent_status = trees.without(trees.members(review, "status"), "authenticated")
+        sent_status = trees.without(trees.dict_at(review, "status"), "authenticated")
         try:
             identity = await self._authenticators.identify(token, audiences)
         except Unauthorized as error:
@@ -108,7 +108,7 @@ class Reviews:
         return {"authenticated": True, "user": info, "audiences": list(identity.audiences)}
 
     def _rules_status(self, review: Json, user: User) -> Json:
-        namespace = trees.text(review, "spec.namespace")
+        namespace = trees.text_at(review, "spec.namespace")
         if not namespace:
             raise BadRequest("no namespace on request")
         permissions = self._authorizers.rules_for(user, namespace)
@@ -165,11 +165,11 @@ def _path_rule(grant: PathGrant) -> Json:
 
 def _reviewed_user(review: Json) -> User:
     """Return the user whose access a review asks about."""
-    extra = trees.members(review, "spec.extra")
+    extra = trees.dict_at(review, "spec.extra")
     return User(
-        trees.text(review, "spec.user"),
-        tuple(trees.items(review, "spec.groups")),
-        trees.text(review, "spec.uid"),
+        trees.text_at(review, "spec.user"),
+        tuple(trees.list_at(review, "spec.groups")),
+        trees.text_at(review, "spec.uid"),
         tuple((key.lower(), tuple(values or ())) for key, values in extra.items()),
     )
 
@@ -180,9 +180,9 @@ def _reviewed_access(review: Json) -> tuple[Access, list[str]]:
     if attributes is not None:
         # An empty path is replaced by a space, because it must not match any rule's path.
         return Access(
-            verb=trees.text(attributes, "verb"), path=trees.text(attributes, "path") or " "
+            verb=trees.text_at(attributes, "verb"), path=trees.text_at(attributes, "path") or " "
         ), []
-    return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
+    return from_resource_attributes(trees.dict_at(review, "spec.resourceAttributes"))
 
 
 def _raise_if_invalid(resource: Resource, causes: Iterable[Cause]) -> None:

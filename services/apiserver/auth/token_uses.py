@@ -31,7 +31,7 @@ class TokenUses:
 
     async def record_use(self, secret: Json, account: str) -> None:
         """Record a token's use. Raises Unauthorized if it has been marked as invalid."""
-        if trees.text(secret, "type") != well_known.SERVICE_ACCOUNT_SECRET:
+        if trees.text_at(secret, "type") != well_known.SERVICE_ACCOUNT_SECRET:
             return
         labels = trees.labels_of(secret)
         today = self._clock.now().date()

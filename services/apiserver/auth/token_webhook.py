@@ -62,20 +62,20 @@ class TokenWebhook:
         """
         status = await self._status(token, audiences)
         # If the webhook names no audiences, the token is valid for the API server's own.
-        token_audiences = trees.items(status, "audiences") or self._audiences
+        token_audiences = trees.list_at(status, "audiences") or self._audiences
         valid_audiences = tuple(audience for audience in audiences if audience in token_audiences)
         if not valid_audiences:
             return None
         if status.get("authenticated") is not True:
-            if error_text := trees.text(status, "error"):
+            if error_text := trees.text_at(status, "error"):
                 raise Unauthorized(error_text)
             return None
-        user_info = trees.members(status, "user")
-        extra = trees.members(user_info, "extra")
+        user_info = trees.dict_at(status, "user")
+        extra = trees.dict_at(user_info, "extra")
         user = User(
-            trees.text(user_info, "username"),
-            tuple(trees.items(user_info, "groups")),
-            trees.text(user_info, "uid"),
+            trees.text_at(user_info, "username"),
+            tuple(trees.list_at(user_info, "groups")),
+            trees.text_at(user_info, "uid"),
             tuple((key, tuple(values)) for key, values in extra.items()),
         )
         return Identified(with_implied_group(user), valid_audiences)

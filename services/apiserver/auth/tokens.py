@@ -98,8 +98,8 @@ class TokenRequests:
             )
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
         _check_request(request, _ref_to(account))
-        audiences = tuple(trees.items(request, "spec.audiences")) or self._audiences
-        lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
+        audiences = tuple(trees.list_at(request, "spec.audiences")) or self._audiences
+        lifetime_s = min(trees.int_at(request, "spec.expirationSeconds"), self._lifetime_max_s)
         bound_refs = await self._bound_refs(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
         expires_s = issued_s + lifetime_s
@@ -126,13 +126,13 @@ class TokenRequests:
             "expirationTimestamp": _format_unix_time(expires_s),
         }
         metadata = {
-            **trees.members(request, "metadata"),
+            **trees.dict_at(request, "metadata"),
             "uid": _ref_to(account).uid,
             "name": name,
             "namespace": namespace,
             "creationTimestamp": timestamps.format(self._clock.now()),
         }
-        spec = {**trees.members(request, "spec"), "audiences": list(audiences)}
+        spec = {**trees.dict_at(request, "spec"), "audiences": list(audiences)}
         spec["expirationSeconds"] = lifetime_s
         return {
             "kind": TOKEN_REQUEST.kind,
@@ -150,14 +150,14 @@ class TokenRequests:
         requested_ref = trees.at(request, "spec.boundObjectRef")
         if requested_ref is None:
             return {}
-        kind = trees.text(requested_ref, "kind")
-        group = trees.text(requested_ref, "apiVersion").rpartition("/")[0]
+        kind = trees.text_at(requested_ref, "kind")
+        group = trees.text_at(requested_ref, "apiVersion").rpartition("/")[0]
         if group or kind not in _BINDABLE_PLURALS:
             raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(requested_ref)}")
-        name = trees.text(requested_ref, "name")
-        requested_uid = trees.text(requested_ref, "uid")
+        name = trees.text_at(requested_ref, "name")
+        requested_uid = trees.text_at(requested_ref, "uid")
         bound_object = (await self._objects.find(_BINDABLE_PLURALS[kind], namespace, name)).tree()
-        if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account_name:
+        if kind == "Pod" and trees.text_at(bound_object, "spec.serviceAccountName") != account_name:
             raise BadRequest(
                 f'cannot bind token for serviceaccount "{account_name}" to pod running with '
                 "different serviceaccount name."
@@ -171,7 +171,7 @@ class TokenRequests:
                 "in record. The object might have been deleted and then recreated",
             )
         bound_refs = {kind.lower(): ref}
-        if kind == "Pod" and (node := trees.text(bound_object, "spec.nodeName")):
+        if kind == "Pod" and (node := trees.text_at(bound_object, "spec.nodeName")):
             bound_refs["node"] = await self._node_ref(node)
         return bound_refs
 
@@ -260,9 +260,9 @@ class ServiceAccountTokens:
             bound_object = (await self._objects.find(plural, namespace, ref.name)).tree()
         except NotFound:
             raise Unauthorized(_INVALIDATED) from None
-        if trees.text(bound_object, "metadata.uid") != ref.uid:
+        if trees.text_at(bound_object, "metadata.uid") != ref.uid:
             raise Unauthorized(_INVALIDATED)
-        deleted_at = trees.text(bound_object, "metadata.deletionTimestamp")
+        deleted_at = trees.text_at(bound_object, "metadata.deletionTimestamp")
         if deleted_at and timestamps.parse(deleted_at) + DELETION_LEEWAY < now:
             raise Unauthorized(_INVALIDATED)
         return bound_object
@@ -289,14 +289,14 @@ def issuer_of(token: str) -> str:
         padded = encoded_payload + "=" * (-len(encoded_payload) % 4)
         payload = orjson.loads(base64.urlsafe_b64decode(padded))
         # Read the claim as Go would, which ignores the case of JSON keys.
-        return trees.text(unmarshal(payload, {"iss": str}, folds_case=True), "iss")
+        return trees.text_at(unmarshal(payload, {"iss": str}, folds_case=True), "iss")
     except ValueError:
         return ""
 
 
 def _check_request(request: Json, account: Ref) -> None:
     """Raise Conflict if a TokenRequest names another UID, and Invalid for a bad lifetime."""
-    if (uid := trees.text(request, "metadata.uid")) and uid != account.uid:
+    if (uid := trees.text_at(request, "metadata.uid")) and uid != account.uid:
         raise errors.conflict(
             Resource(
                 TOKEN_REQUEST.group,
@@ -310,12 +310,12 @@ def _check_request(request: Json, account: Ref) -> None:
             f"({account.uid})",
         )
     field = "spec.expirationSeconds"
-    if causes := list(checks.token_lifetime(field, trees.count(request, field))):
+    if causes := list(checks.token_lifetime(field, trees.int_at(request, field))):
         raise errors.invalid(TOKEN_REQUEST, "", causes)
 
 
 def _ref_to(obj: Json) -> Ref:
-    return Ref(trees.name_of(obj), trees.text(obj, "metadata.uid"))
+    return Ref(trees.name_of(obj), trees.text_at(obj, "metadata.uid"))
 
 
 def _format_unix_time(moment_s: int) -> str:

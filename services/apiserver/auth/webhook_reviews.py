@@ -22,7 +22,7 @@ async def send_review(remote: Remote, url: str, review: Json, wait_s: float = BA
     """
     raw = await _post(remote, url, review, wait_s)
     try:
-        return trees.members(replies.parse(parse_response(raw), review["kind"]), "status")
+        return trees.dict_at(replies.parse(parse_response(raw), review["kind"]), "status")
     except ValueError as error:
         raise RemoteError(f"{url}: invalid response: {error}") from None
 

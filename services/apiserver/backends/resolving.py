@@ -76,10 +76,10 @@ def ready_endpoints(
     """Return the ready endpoints of a Service port, from its EndpointSlices."""
     upstreams = []
     for endpoint_slice in slices:
-        for port in trees.items(endpoint_slice, "ports"):
+        for port in trees.list_at(endpoint_slice, "ports"):
             if (port.get("name") or "") != port_name or not port.get("port"):
                 continue
-            for endpoint in trees.items(endpoint_slice, "endpoints"):
+            for endpoint in trees.list_at(endpoint_slice, "endpoints"):
                 is_ready = trees.at(endpoint, "conditions.ready") is not False  # unset means ready
                 if is_ready and endpoint["addresses"]:
                     upstreams.append(_upstream_of(endpoint, int(port["port"]), namespace, scheme))
@@ -88,7 +88,7 @@ def ready_endpoints(
 
 def name_of_port(service: Json, number: int) -> str:
     """Return the name of a service's port. Raises Unavailable."""
-    for port in trees.items(service, "spec.ports"):
+    for port in trees.list_at(service, "spec.ports"):
         if port["port"] == number:
             return str(port.get("name") or "")
     name = trees.name_of(service)
@@ -96,13 +96,13 @@ def name_of_port(service: Json, number: int) -> str:
 
 
 def _upstream_of(endpoint: Json, port: int, namespace: str, scheme: str) -> Upstream:
-    is_pod = trees.text(endpoint, "targetRef.kind") == "Pod"
+    is_pod = trees.text_at(endpoint, "targetRef.kind") == "Pod"
     return Upstream(
         scheme=scheme,
         host=endpoint["addresses"][0],
         port=port,
         node=(endpoint.get("nodeName") or "") if is_pod else "",
         namespace=namespace,
-        pod=trees.text(endpoint, "targetRef.name"),
-        pod_uid=trees.text(endpoint, "targetRef.uid"),
+        pod=trees.text_at(endpoint, "targetRef.name"),
+        pod_uid=trees.text_at(endpoint, "targetRef.uid"),
     )

@@ -63,9 +63,9 @@ class ResourceMetrics:
         prefix = paths.collection(PODS, selection.namespace)
         for entry in self._caches.of(PODS).select(prefix, selection):
             pod = entry.tree()
-            node = trees.text(pod, "spec.nodeName")
-            uid = trees.text(pod, "metadata.uid")
-            if node and trees.text(pod, "status.phase") == "Running":
+            node = trees.text_at(pod, "spec.nodeName")
+            uid = trees.text_at(pod, "metadata.uid")
+            if node and trees.text_at(pod, "status.phase") == "Running":
                 pods[uid] = pod
                 pod_uids_by_node.setdefault(node, []).append(uid)
         replies = await self._query(pod_uids_by_node)

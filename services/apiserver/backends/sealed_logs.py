@@ -92,10 +92,10 @@ class SealedLogs:
             namespace=trees.namespace_of(pod),
             pod=trees.name_of(pod),
             container=container,
-            pod_uid=trees.text(pod, "metadata.uid"),
+            pod_uid=trees.text_at(pod, "metadata.uid"),
         )
         request = pb.LogsRequest(container=ref, tail_lines=LINES, limit_bytes=READ_BYTES_MAX)
-        async with self._nodes.agent(trees.text(pod, "spec.nodeName")) as agent:
+        async with self._nodes.agent(trees.text_at(pod, "spec.nodeName")) as agent:
             chunks = [chunk.data async for chunk in agent.Logs(request, timeout=TIMEOUT_S)]
         return b"".join(chunks)[-KEPT_BYTES_MAX:]
 

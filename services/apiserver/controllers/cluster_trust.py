@@ -89,7 +89,7 @@ class ClusterTrust:
             existing = (await self._reader.entry(self._config_map_type, NAMESPACE, NAME)).tree()
         except NotFound:
             existing = {}
-        current = trees.members(existing, "data")
+        current = trees.dict_at(existing, "data")
         own_data = self._own_data_for(self._client_cas.newest().decode(errors="replace"))
         # Other API servers may have other CAs, so keep their entries, except expired ones.
         desired = trust.combined(current, own_data, self._is_unexpired)

@@ -232,7 +232,7 @@ class Definitions:
     async def _write_status_and_update_catalogue(self, tree: Json) -> None:
         """The catalogue does not wait for the watch: the next decision may depend on the status."""
         raw = await self._write_status(tree)
-        revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
+        revision = int(trees.text_at(orjson.loads(raw), "metadata.resourceVersion"))
         if revision > self._caches.revision:  # otherwise the cache has delivered this write
             self._put_in_catalogue(trees.name_of(tree), raw, revision)
 

@@ -93,7 +93,7 @@ class DefaultRoles:
                 continue
             resource_type, namespace, name = self._locate(default_object)
             try:
-                if trees.text(reconciled, "metadata.uid"):
+                if trees.text_at(reconciled, "metadata.uid"):
                     await self._registry.update(
                         resource_type, namespace, name, reconciled, Options()
                     )

@@ -153,7 +153,7 @@ class ConfigController:
                 f'"{level}" {suffix}'
             ),
         }
-        conditions = trees.items(schema, "status.conditions")
+        conditions = trees.list_at(schema, "status.conditions")
         if any(condition.items() <= existing.items() for existing in conditions):
             return
         condition["lastTransitionTime"] = timestamps.format(self._clock.now())
@@ -166,7 +166,7 @@ class ConfigController:
 
 
 def _is_spec_written_by_servers_only(tree: Json) -> bool:
-    entries = trees.items(tree, "metadata.managedFields")
+    entries = trees.list_at(tree, "metadata.managedFields")
     return all(
         entry.get("manager") == MANAGER
         for entry in entries
@@ -175,4 +175,4 @@ def _is_spec_written_by_servers_only(tree: Json) -> bool:
 
 
 def _level_of(schema: Json) -> str:
-    return trees.text(schema, "spec.priorityLevelConfiguration.name")
+    return trees.text_at(schema, "spec.priorityLevelConfiguration.name")

@@ -32,9 +32,9 @@ def ready_cidrs(caches: Caches) -> tuple[str, ...]:
     cidrs: list[str] = []
     for entry in caches.of(SERVICE_CIDRS).select(prefix, Selection()):
         tree = entry.tree()
-        is_ready = conditions.is_true(trees.items(tree, "status.conditions"), "Ready")
-        if is_ready and not trees.text(tree, "metadata.deletionTimestamp"):
-            cidrs += trees.items(tree, "spec.cidrs")
+        is_ready = conditions.is_true(trees.list_at(tree, "status.conditions"), "Ready")
+        if is_ready and not trees.text_at(tree, "metadata.deletionTimestamp"):
+            cidrs += trees.list_at(tree, "spec.cidrs")
     return tuple(cidrs)
 
 
@@ -70,7 +70,7 @@ async def ensure_default_cidr(
         with suppress(Conflict):
             await registry.update(resource_type, "", DEFAULT_CIDR, service_cidr, Options())
         await caches.catch_up()
-    if service_cidr is None or trees.items(service_cidr, "status.conditions"):
+    if service_cidr is None or trees.list_at(service_cidr, "status.conditions"):
         return
     # Whoever finds it without conditions marks it Ready, because its creator may have crashed.
     service_cidr["status"] = {

@@ -82,14 +82,16 @@ def computed(
 
 def item_count(name: str, path: str, description: str) -> Column:
     """Return the column that shows how many items the list at a path has."""
-    return computed(name, lambda obj: len(trees.items(obj, path)), description, type="integer")
+    return computed(name, lambda obj: len(trees.list_at(obj, path)), description, type="integer")
 
 
 def time_since(name: str, path: str, default: str = UNKNOWN) -> Column:
     """Return a column with the age of the timestamp at a path."""
     return Column(
         name,
-        lambda obj, now: age(trees.text(obj, path), now) if trees.text(obj, path) else default,
+        lambda obj, now: (
+            age(trees.text_at(obj, path), now) if trees.text_at(obj, path) else default
+        ),
         description=f"Time since {path}.",
     )
 
@@ -165,12 +167,12 @@ NAME = Column(
 )
 AGE = Column(
     "Age",
-    lambda obj, now: age(trees.text(obj, "metadata.creationTimestamp"), now),
+    lambda obj, now: age(trees.text_at(obj, "metadata.creationTimestamp"), now),
     description="Time since the object was created.",
 )
 CREATED_AT = Column(
     "Created At",
-    lambda obj, now: trees.text(obj, "metadata.creationTimestamp"),
+    lambda obj, now: trees.text_at(obj, "metadata.creationTimestamp"),
     type="date",
     description="When the object was created.",
 )
@@ -181,7 +183,8 @@ def of_template(path: str) -> tuple[Column, Column]:
 
     def joined(member: str) -> Callable[[Json], Cell]:
         return lambda obj: ",".join(
-            str(container.get(member) or "") for container in trees.items(obj, f"{path}.containers")
+            str(container.get(member) or "")
+            for container in trees.list_at(obj, f"{path}.containers")
         )
 
     return (

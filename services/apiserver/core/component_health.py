@@ -23,12 +23,12 @@ LEASES: Final[Mapping[str, str]] = MappingProxyType(
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
     """Return a component's status from its Lease, which is None if it does not exist."""
     lease_name = f"the Lease {NAMESPACE}/{LEASES[name]}"
-    renew_time = trees.text(lease, "spec.renewTime")
-    holder = trees.text(lease, "spec.holderIdentity")
+    renew_time = trees.text_at(lease, "spec.renewTime")
+    holder = trees.text_at(lease, "spec.holderIdentity")
     if not renew_time:
         return _component_status(name, "Unknown", f"{lease_name} does not exist")
     expires_at = timestamps.parse(renew_time) + timedelta(
-        seconds=trees.count(lease, "spec.leaseDurationSeconds")
+        seconds=trees.int_at(lease, "spec.leaseDurationSeconds")
     )
     if not holder:
         return _component_status(name, "False", f"{lease_name} has no holder")

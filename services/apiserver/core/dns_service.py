@@ -37,4 +37,4 @@ def endpoints(address: str) -> Json:
 
 def is_built_in(tree: Json) -> bool:
     """Return whether a Service of this name was created by an API server, not by a user."""
-    return _LABELS.items() <= trees.members(tree, "metadata.labels").items()
+    return _LABELS.items() <= trees.dict_at(tree, "metadata.labels").items()

@@ -93,11 +93,11 @@ def read(tree: Json) -> list[Encrypted]:
 
 def check(tree: Json) -> Iterator[Cause]:
     """Validate an EncryptionConfiguration."""
-    if not trees.items(tree, "resources"):
+    if not trees.list_at(tree, "resources"):
         yield checks.required("resources", "at least one resources is required")
     seen_kms_names: set[str] = set()
     for path, entry in trees.indexed(tree, "resources"):
-        resources = trees.items(entry, "resources")
+        resources = trees.list_at(entry, "resources")
         field = f"{path}.resources"
         if not resources:
             yield checks.required(field, f"at least one {field} is required")
@@ -105,7 +105,7 @@ def check(tree: Json) -> Iterator[Cause]:
         for index, name in enumerate(resources):
             if detail := _resource_name_error(name):
                 yield checks.invalid(f"{field}[{index}]", name, detail)
-        if not trees.items(entry, "providers"):
+        if not trees.list_at(entry, "providers"):
             field = f"{path}.providers"
             yield checks.required(field, f"at least one {field} is required")
         for item_path, provider in trees.indexed(entry, "providers", f"{path}."):
@@ -191,17 +191,17 @@ def _validate_provider(path: str, provider: Json, seen_kms_names: set[str]) -> I
         yield from _validate_kms(f"{path}.kms", provider[kind], seen_kms_names)
     elif kind != "identity":
         field = f"{path}.{kind}.keys"
-        if not trees.items(provider[kind], "keys"):
+        if not trees.list_at(provider[kind], "keys"):
             yield checks.required(field, "at least one keys is required")
         for item_path, key in trees.indexed(provider[kind], "keys", f"{path}.{kind}."):
             yield from _validate_key(item_path, key, KEY_BYTES[kind])
 
 
 def _validate_key(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:
-    if not trees.text(key, "name"):
+    if not trees.text_at(key, "name"):
         yield checks.required(f"{path}.name", "name is a mandatory field for a key")
     field = f"{path}.secret"
-    if not trees.text(key, "secret"):
+    if not trees.text_at(key, "secret"):
         yield checks.required(field, "secret is a mandatory field for a key")
         return
     try:
@@ -217,8 +217,8 @@ def _validate_key(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]
 
 def _validate_kms(path: str, kms: Json, seen_names: set[str]) -> Iterator[Cause]:
     """Validate a KMS provider, and add its name to `seen_names`."""
-    name = trees.text(kms, "name")
-    endpoint = trees.text(kms, "endpoint")
+    name = trees.text_at(kms, "name")
+    endpoint = trees.text_at(kms, "endpoint")
     version: Any = kms.get("apiVersion") or "v1"
     if not name:
         yield checks.required(f"{path}.name", "name is a mandatory field for a provider")

@@ -57,7 +57,7 @@ def prepare_metadata_for_create(
     `namespace` is the request's. Raises BadRequest if the object names another one.
     """
     metadata = trees.ensure(obj, "metadata")
-    check_version_of_new(trees.text(metadata, "resourceVersion"))
+    check_version_of_new(trees.text_at(metadata, "resourceVersion"))
     match_request_namespace(metadata, resource, namespace)
     for key in _DROPPED_ON_CREATE:
         metadata.pop(key, None)
@@ -74,12 +74,12 @@ def clear_deletion(obj: Json) -> None:
     As in Kubernetes, they stay if an update or an apply creates the object.
     """
     for key in _DELETION_FIELDS:
-        trees.members(obj, "metadata").pop(key, None)
+        trees.dict_at(obj, "metadata").pop(key, None)
 
 
 def drop_duplicate_owners(obj: Json) -> list[str]:
     """Remove repeated owner references in place; return a warning if there were any."""
-    references = trees.items(obj, "metadata.ownerReferences")
+    references = trees.list_at(obj, "metadata.ownerReferences")
     if len(references) < 2:
         return []
     unique: dict[tuple[Any, ...], Json] = {}
@@ -102,7 +102,7 @@ def prepare_metadata_for_update(
     match the request, and Conflict if it is stale.
     """
     metadata = trees.ensure(new, "metadata")
-    old_metadata = trees.members(old, "metadata")
+    old_metadata = trees.dict_at(old, "metadata")
     match_request_namespace(metadata, resource, namespace)
     match_request_name(metadata, name)
     check_preconditions({"resourceVersion": named_version(metadata)}, old, resource)
@@ -138,7 +138,7 @@ def check_has_name(obj: Json, name: str) -> None:
 
 def check_version_is_named(new: Json, resource: Resource, strategy: Strategy, name: str) -> None:
     """Raise Invalid if an update lacks a resourceVersion and the strategy requires one."""
-    if strategy.needs_resource_version and not named_version(trees.members(new, "metadata")):
+    if strategy.needs_resource_version and not named_version(trees.dict_at(new, "metadata")):
         cause = checks.invalid("metadata.resourceVersion", 0, "must be specified for an update")
         # Kubernetes reports the plural resource name here, since the kind is not available.
         raise errors.invalid(replace(resource, kind=resource.plural), name, [cause])
@@ -146,7 +146,7 @@ def check_version_is_named(new: Json, resource: Resource, strategy: Strategy, na
 
 def named_version(metadata: Json) -> str:
     """Return the resourceVersion, or "" if it is unset or `0`."""
-    version = trees.text(metadata, "resourceVersion")
+    version = trees.text_at(metadata, "resourceVersion")
     return "" if version == "0" else version
 
 
@@ -158,20 +158,20 @@ def check_preconditions(
     uid = expected.get("uid")
     version = expected.get("resourceVersion")
     name = trees.name_of(current)
-    current_uid = trees.text(current, "metadata.uid")
+    current_uid = trees.text_at(current, "metadata.uid")
     if uid and uid != current_uid:
         raise errors.conflict(
             resource,
             name,
             f"Precondition failed: UID in precondition: {uid}, UID in object meta: {current_uid}",
         )
-    if version and version != trees.text(current, "metadata.resourceVersion"):
+    if version and version != trees.text_at(current, "metadata.resourceVersion"):
         raise errors.conflict(resource, name, STALE)
 
 
 def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Causes:
     """Validate the metadata of an object before it is stored."""
-    metadata = trees.members(obj, "metadata")
+    metadata = trees.dict_at(obj, "metadata")
     yield from validate_name(metadata, strategy.name_rule)
     if resource.namespaced:
         if not metadata.get("namespace"):
@@ -194,8 +194,8 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
 
 def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes:
     """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
-    new_metadata = trees.members(new, "metadata")
-    old_metadata = trees.members(old, "metadata")
+    new_metadata = trees.dict_at(new, "metadata")
+    old_metadata = trees.dict_at(old, "metadata")
     for key in ("name", "namespace", "uid", "creationTimestamp", *_DELETION_FIELDS):
         yield from checks.immutable(f"metadata.{key}", new_metadata.get(key), old_metadata.get(key))
     if old_metadata.get("deletionTimestamp"):

@@ -182,11 +182,11 @@ class Strategy:
         new.update(trees.without(old, *_ENVELOPE))
         new["status"] = status if status is not None else {}
         for key in self.status_preserves:
-            keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)
+            keep(trees.ensure(new, "metadata"), trees.dict_at(old, "metadata"), key)
 
     def count_generation(self, new: Json, old: Json) -> None:
         """Carry over the generation, incremented if the desired state changed."""
-        generation = trees.count(old, "metadata.generation")
+        generation = trees.int_at(old, "metadata.generation")
         if self.has_generation and not equal(self.desired_state(new), self.desired_state(old)):
             generation += 1
         metadata = trees.ensure(new, "metadata")

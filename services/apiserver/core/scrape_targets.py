@@ -21,9 +21,9 @@ def agent_address(node: Json) -> str:
     annotated_address = trees.annotations_of(node).get(node_agents.ADDRESS)
     if annotated_address:
         return str(annotated_address)
-    port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
+    port = trees.int_at(node, "status.daemonEndpoints.kubeletEndpoint.Port")
     for address_type in ("InternalIP", "Hostname"):
-        for address in trees.items(node, "status.addresses"):
+        for address in trees.list_at(node, "status.addresses"):
             host = address.get("address")
             if address.get("type") == address_type and port and host:
                 return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

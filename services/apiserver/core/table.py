@@ -71,6 +71,6 @@ def row(obj: Json, strategy: Strategy, now: datetime, *, include: str) -> Json:
         result["object"] = {
             "kind": "PartialObjectMetadata",
             "apiVersion": _API_VERSION,
-            "metadata": trees.members(obj, "metadata"),
+            "metadata": trees.dict_at(obj, "metadata"),
         }
     return result

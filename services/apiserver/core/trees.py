@@ -27,25 +27,25 @@ def _keys(path: str) -> tuple[str, ...]:
     return tuple(path.split("."))
 
 
-def text(tree: Any, path: str) -> str:
+def text_at(tree: Any, path: str) -> str:
     """Return the string at a path, "" if missing."""
     value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, str) else ""
 
 
-def count(tree: Any, path: str) -> int:
+def int_at(tree: Any, path: str) -> int:
     """Return the integer at a path, 0 if missing."""
     value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, int) else 0
 
 
-def items(tree: Any, path: str) -> list[Any]:
+def list_at(tree: Any, path: str) -> list[Any]:
     """Return the list at a path, empty if missing."""
     value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, list) else []
 
 
-def members(tree: Any, path: str) -> Json:
+def dict_at(tree: Any, path: str) -> Json:
     """Return the object at a path, empty if missing."""
     value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, dict) else {}
@@ -85,25 +85,25 @@ def bytes_of(entries: Mapping[str, str]) -> int:
 
 def name_of(obj: Any) -> str:
     """Return `metadata.name`."""
-    return text(obj, "metadata.name")
+    return text_at(obj, "metadata.name")
 
 
 def namespace_of(obj: Any) -> str:
     """Return `metadata.namespace`."""
-    return text(obj, "metadata.namespace")
+    return text_at(obj, "metadata.namespace")
 
 
 def labels_of(obj: Any) -> dict[str, str]:
     """Return `metadata.labels`."""
-    return members(obj, "metadata.labels")
+    return dict_at(obj, "metadata.labels")
 
 
 def annotations_of(obj: Any) -> dict[str, str]:
     """Return `metadata.annotations`."""
-    return members(obj, "metadata.annotations")
+    return dict_at(obj, "metadata.annotations")
 
 
 def gvk_text(tree: Any) -> str:
     """Return an object's type as Go prints it, such as `apps/v1, Kind=Deployment`."""
-    group, _, version = text(tree, "apiVersion").rpartition("/")
-    return f"{group}/{version}, Kind={text(tree, 'kind')}"
+    group, _, version = text_at(tree, "apiVersion").rpartition("/")
+    return f"{group}/{version}, Kind={text_at(tree, 'kind')}"

@@ -74,8 +74,8 @@ class Extensions:
         except errors.NotFound:
             return None
         apiservice = orjson.loads(apiservice_json)
-        spec = trees.members(apiservice, "spec")
-        service = trees.members(spec, "service")
+        spec = trees.dict_at(apiservice, "spec")
+        service = trees.dict_at(spec, "service")
         if not service:
             return None  # this server serves the group itself
         if not conditions.is_available(apiservice):
@@ -86,7 +86,7 @@ class Extensions:
         service_type = resources.find("", "v1", "services")
         service_target = Target(service_type, namespace, name)
         service_json = await self._operations.get(service_target, resource_version="0")
-        if external_name := trees.text(orjson.loads(service_json), "spec.externalName"):
+        if external_name := trees.text_at(orjson.loads(service_json), "spec.externalName"):
             upstream = Upstream("https", external_name, port)
         else:
             # The Service is named as in a proxy request: SCHEME:NAME:PORT.
@@ -95,7 +95,7 @@ class Extensions:
         server_name = f"{name}.{namespace}.svc"
         client_key_pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
         is_insecure = bool(spec.get("insecureSkipTLSVerify"))
-        tls = _peer_tls(trees.text(spec, "caBundle"), client_key_pair, is_insecure)
+        tls = _peer_tls(trees.text_at(spec, "caBundle"), client_key_pair, is_insecure)
         return Extension(
             upstream, self._nodes, user, tls, server_name, is_external=bool(external_name)
         )

@@ -50,7 +50,7 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
             namespace=trees.namespace_of(pod),
             pod=trees.name_of(pod),
             container=choose_container(pod, query.text("container")),
-            pod_uid=trees.text(pod, "metadata.uid"),
+            pod_uid=trees.text_at(pod, "metadata.uid"),
         ),
         follow=query.flag("follow"),
         previous=query.flag("previous"),
@@ -62,7 +62,7 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
         stream=query.text("stream"),
     )
     query.flag("insecureSkipTLSVerifyBackend")  # ignored: node agents' certificates are trusted
-    node = trees.text(pod, "spec.nodeName")
+    node = trees.text_at(pod, "spec.nodeName")
     if not node:
         return None
     chunks = _stream_from_agent(nodes, node, request)

@@ -89,9 +89,9 @@ class Renderer:
             return response(self._with_nulls(raw), self._form, status)
         obj: Json = orjson.loads(raw)
         if self._form.convert == TABLE:
-            metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
+            metadata = {"resourceVersion": trees.text_at(obj, "metadata.resourceVersion")}
             return self._response_of(self._table([obj], metadata), status)
-        return self._response_of(self._partial_object(trees.members(obj, "metadata")), status)
+        return self._response_of(self._partial_object(trees.dict_at(obj, "metadata")), status)
 
     def _with_nulls(self, raw: bytes) -> bytes:
         """Add the nulls that Kubernetes shows for some unset fields. They are not stored."""
@@ -168,7 +168,7 @@ class Renderer:
             return item.form(self._shared_encoding_key, self._encode_delivery)
         obj = self._event_object(item)
         if self._form.convert == TABLE:
-            list_metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
+            list_metadata = {"resourceVersion": trees.text_at(obj, "metadata.resourceVersion")}
             obj = self._table([obj], list_metadata)
         return self._encode_event(watching.type_of(item), obj)
 
@@ -196,7 +196,7 @@ class Renderer:
         else:
             obj = self._tree_of(item.entry)
         if self._form.convert == PARTIAL:
-            return self._partial_object(trees.members(obj, "metadata"))
+            return self._partial_object(trees.dict_at(obj, "metadata"))
         return obj
 
     def _encode_delivery(self, delivery: Delivery) -> bytes:

@@ -162,7 +162,7 @@ def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.Ex
     """Return the node and the first message of an exec or attach session. Raises BadRequest."""
     start = _exec_start(pod, query, is_exec=is_exec)
     node = _node_of(pod)
-    phase = trees.text(pod, "status.phase")
+    phase = trees.text_at(pod, "status.phase")
     if phase in _TERMINAL_PHASES:
         action = "exec into a container" if is_exec else "attach to a container"
         raise BadRequest(f"cannot {action} in a completed pod; current phase is {phase}")
@@ -175,13 +175,13 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
     Raises BadRequest.
     """
     node = _node_of(pod)
-    phase = trees.text(pod, "status.phase")
+    phase = trees.text_at(pod, "status.phase")
     if phase != "Running":
         raise BadRequest(f"unable to forward port because pod is not running. phase={phase}")
     return node, pb.ForwardStart(
         namespace=trees.namespace_of(pod),
         pod=trees.name_of(pod),
-        pod_uid=trees.text(pod, "metadata.uid"),
+        pod_uid=trees.text_at(pod, "metadata.uid"),
     )
 
 
@@ -214,7 +214,7 @@ def _offered_protocols(request: Request) -> list[str]:
 
 def _node_of(pod: Json) -> str:
     """Return a pod's node. Raises BadRequest if the pod is not scheduled yet."""
-    node = trees.text(pod, "spec.nodeName")
+    node = trees.text_at(pod, "spec.nodeName")
     if not node:
         raise BadRequest(f"pod {trees.name_of(pod)} does not have a host assigned")
     return node
@@ -236,7 +236,7 @@ def _exec_start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
             namespace=trees.namespace_of(pod),
             pod=trees.name_of(pod),
             container=container,
-            pod_uid=trees.text(pod, "metadata.uid"),
+            pod_uid=trees.text_at(pod, "metadata.uid"),
         ),
         command=command,
         tty=tty,

@@ -72,23 +72,25 @@ class Upstreams:
                 pod = orjson.loads(
                     await self._operations.get(Target(pod_type, namespace, endpoint.pod))
                 )
-                if endpoint.host in (pod_ip["ip"] for pod_ip in trees.items(pod, "status.podIPs")):
-                    node = trees.text(pod, "spec.nodeName")
-                    uid = trees.text(pod, "metadata.uid")
+                if endpoint.host in (
+                    pod_ip["ip"] for pod_ip in trees.list_at(pod, "status.podIPs")
+                ):
+                    node = trees.text_at(pod, "spec.nodeName")
+                    uid = trees.text_at(pod, "metadata.uid")
                     return replace(endpoint, node=node, pod_uid=uid)
         raise Unavailable(f'no endpoints available for service "{proxy_name.name}"')
 
 
 def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
     """Return a pod backend: the requested port, or else its first declared port."""
-    host = trees.text(pod, "status.podIP")
+    host = trees.text_at(pod, "status.podIP")
     if not host:
         raise Unavailable(f'pod "{proxy_name.name}" has no address yet')
     scheme = proxy_name.scheme or HTTP
     first_container_ports = [
         int(port["containerPort"])
-        for container in trees.items(pod, "spec.containers")
-        for port in trees.items(container, "ports")[:1]
+        for container in trees.list_at(pod, "spec.containers")
+        for port in trees.list_at(container, "ports")[:1]
     ]
     if proxy_name.port:
         port = parse_port(proxy_name.port)
@@ -98,16 +100,16 @@ def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
         scheme=scheme,
         host=host,
         port=port,
-        node=trees.text(pod, "spec.nodeName"),
+        node=trees.text_at(pod, "spec.nodeName"),
         namespace=trees.namespace_of(pod),
         pod=proxy_name.name,
-        pod_uid=trees.text(pod, "metadata.uid"),
+        pod_uid=trees.text_at(pod, "metadata.uid"),
     )
 
 
 def of_node(node: Json, proxy_name: ProxyName) -> Upstream:
     """Return a node backend at the requested port."""
-    addresses = {item["type"]: item["address"] for item in trees.items(node, "status.addresses")}
+    addresses = {item["type"]: item["address"] for item in trees.list_at(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
     # An address in the node's annotation takes precedence over those in its status.
     host = trees.annotations_of(node).get(node_agents.NODE_IP, host)

@@ -71,7 +71,7 @@ class Conversions:
         """Convert objects of one CRD to one version, and record the outcome. Raises ApiError."""
         crd_name = missing[0].versions.crd_name
         first_object = missing[0].obj
-        namespace = trees.text(first_object, "metadata.namespace")
+        namespace = trees.text_at(first_object, "metadata.namespace")
         outcome = Outcome(
             plural="customresourcedefinitions",
             name=crd_name,
@@ -91,7 +91,7 @@ class Conversions:
         crd_versions = missing[0].versions
         target_version = missing[0].wanted
         first_object = missing[0].obj
-        webhook = trees.members(crd_versions.conversion, "webhook")
+        webhook = trees.dict_at(crd_versions.conversion, "webhook")
         subject = f"{first_object['apiVersion']}, Kind={first_object['kind']}"
         if is_list:
             subject = f"{target_version}, Kind={crd_versions.list_kind}"
@@ -99,7 +99,7 @@ class Conversions:
             [unconverted.obj for unconverted in missing],
             target_version,
             self._ids.uid(),
-            trees.items(webhook, "conversionReviewVersions"),
+            trees.list_at(webhook, "conversionReviewVersions"),
         )
         try:
             response = await self._webhooks.call(webhook["clientConfig"], review, TIMEOUT_S)

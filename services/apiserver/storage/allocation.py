@@ -159,8 +159,8 @@ class Allocation:
         same values while they are free. Raises ApiError if a requested value is not available.
         As in Kubernetes, a dry run gets placeholders, and its requests are checked only in part.
         """
-        old_version = trees.text(old, "metadata.resourceVersion")
-        seed = f"{trees.text(new, 'metadata.uid')}/{old_version}"
+        old_version = trees.text_at(old, "metadata.resourceVersion")
+        seed = f"{trees.text_at(new, 'metadata.uid')}/{old_version}"
         rng = None if dry_run else random.Random(seed)
         if services.needs_cluster_ip(new):
             claimed_addresses = () if dry_run else _ClaimedValues(address_key, *claims)
@@ -182,9 +182,9 @@ class Allocation:
         self, new: Json, old: Json | None, used: Container[str], rng: random.Random | None
     ) -> None:
         """Check the newly requested cluster IPs, and choose one for each family that has none."""
-        addresses = trees.items(new, "spec.clusterIPs")
-        families = trees.items(new, "spec.ipFamilies")
-        old_count = len(trees.items(old, "spec.clusterIPs"))
+        addresses = trees.list_at(new, "spec.clusterIPs")
+        families = trees.list_at(new, "spec.ipFamilies")
+        old_count = len(trees.list_at(old, "spec.clusterIPs"))
         for address in addresses[old_count:]:
             ranges = _address_ranges(self._ready_cidrs(), ips.family(address))
             if problem := address_problem(address, ranges, used):
@@ -192,7 +192,7 @@ class Allocation:
                 raise _invalid(new, "spec.clusterIPs", addresses, reason)
         # Earlier releases stored Services with two families and one address. Such a Service gets no
         # second address from an update that leaves its families unchanged.
-        if not addresses or families != trees.items(old, "spec.ipFamilies"):
+        if not addresses or families != trees.list_at(old, "spec.ipFamilies"):
             for family in families[len(addresses) :]:
                 addresses = [*addresses, self._free_address(new, family, used, rng)]
                 services.set_cluster_ip(new, *addresses)
@@ -218,7 +218,7 @@ class Allocation:
         has_ports = service_rules.type_of(service) in service_rules.WITH_NODE_PORTS
         ports = [*services.node_ports(service), services.health_port(service)] if has_ports else []
         has_addresses = services.needs_cluster_ip(service)
-        addresses = trees.items(service, "spec.clusterIPs") if has_addresses else []
+        addresses = trees.list_at(service, "spec.clusterIPs") if has_addresses else []
         address_claims = {
             address_key(ip): partial(self._ip_address_json, ip, service) for ip in addresses
         }
@@ -250,7 +250,7 @@ def _allocate_ports(new: Json, old: Json | None, allocator: _PortAllocator) -> N
     On a create, entries with the same `port` (for TCP and UDP, say) share a node port, and other
     entries must not. On an update, any entries may request the same node port.
     """
-    ports = trees.items(new, "spec.ports")
+    ports = trees.list_at(new, "spec.ports")
     is_create = old is None
     # Reversed, so that the first entry of each `port` wins.
     node_port_by_port = {
@@ -278,7 +278,7 @@ def _take_requested_ports(new: Json, old: Json | None, allocator: _PortAllocator
     """
     whole_service = 0  # a holder that is not a valid port number
     held = {(whole_service, node_port) for node_port in services.node_ports(old or {})}
-    for index, port in enumerate(trees.items(new, "spec.ports")):
+    for index, port in enumerate(trees.list_at(new, "spec.ports")):
         node_port = port.get("nodePort")
         holder = port.get("port") if old is None else whole_service
         if node_port and (holder, node_port) not in held:

@@ -52,7 +52,9 @@ class Attributes:
     @property
     def shown_name(self) -> str:
         """The object's name in error messages, falling back to `generateName`."""
-        return self.name or trees.name_of(self.new) or trees.text(self.new, "metadata.generateName")
+        return (
+            self.name or trees.name_of(self.new) or trees.text_at(self.new, "metadata.generateName")
+        )
 
     def forbidden(self, reason: str) -> errors.Forbidden:
         """Return the error that rejects this request."""

@@ -164,7 +164,7 @@ class Evictions:
 
 def _delete_options_of(eviction: Json, name: str, *, dry_run: bool) -> Json:
     """Return a copy of an Eviction's DeleteOptions. Raises Invalid or BadRequest."""
-    options = dict(trees.members(eviction, "deleteOptions"))
+    options = dict(trees.dict_at(eviction, "deleteOptions"))
     if options.get(UNSAFE_DELETE_OPTION):
         text = "can not be set for pod eviction, try after removing the option"
         cause = checks.invalid(f"deleteOptions.{UNSAFE_DELETE_OPTION}", True, text)

@@ -31,8 +31,8 @@ def check_open(
     """
     if namespace_object is None:
         raise errors.not_found(NAMESPACES, namespace)
-    is_deleted = trees.text(namespace_object, "metadata.deletionTimestamp")
-    if not is_deleted and trees.text(namespace_object, "status.phase") != "Terminating":
+    is_deleted = trees.text_at(namespace_object, "metadata.deletionTimestamp")
+    if not is_deleted and trees.text_at(namespace_object, "status.phase") != "Terminating":
         return
     error = errors.forbidden(
         resource,

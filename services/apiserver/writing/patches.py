@@ -161,11 +161,11 @@ class Patch:
 
 def _check_custom_version(patched: Json, type_: Type) -> None:
     """Raise Invalid if a patch gives a custom resource another apiVersion."""
-    version = trees.text(patched, "apiVersion")
+    version = trees.text_at(patched, "apiVersion")
     if version and version != type_.api_version:
         group = version.rpartition("/")[0]
         resource = Resource(
-            group, version="", kind=trees.text(patched, "kind"), plural="", namespaced=False
+            group, version="", kind=trees.text_at(patched, "kind"), plural="", namespaced=False
         )
         cause = checks.invalid("apiVersion", version, f"must be {type_.api_version}")
         raise errors.invalid(resource, trees.name_of(patched), [cause])

@@ -117,7 +117,9 @@ class Registry:
         if isinstance(served, CustomResource) and served.definition.is_terminating:
             reason = "create not allowed while custom resource definition is terminating"
             raise errors.forbidden(resource, trees.name_of(tree), reason)
-        generates_name = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
+        generates_name = not trees.name_of(tree) and bool(
+            trees.text_at(tree, "metadata.generateName")
+        )
         new = tree
         sent_version = trees.ensure(new, "metadata").pop("resourceVersion", None)
         # Before 1.37, an apply could create an object with a deletionTimestamp.

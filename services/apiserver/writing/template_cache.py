@@ -78,7 +78,7 @@ class TemplateCache:
         given_name = trees.name_of(body.tree)
         name = given_name
         if not given_name:
-            prefix = trees.text(body.tree, "metadata.generateName")
+            prefix = trees.text_at(body.tree, "metadata.generateName")
             name = names.generated(prefix, self._ids.suffix(names.GENERATED_SUFFIX_LENGTH))
             name_errors = names.dns1123_label(name)
             if name_errors:

@@ -295,7 +295,7 @@ class Transactor:
         """Delete a Service's Endpoints with it, as Kubernetes does, unless they have finalizers."""
         key = paths.key(_ENDPOINTS, namespace, name)
         endpoints = self._caches.of(_ENDPOINTS).get(key)
-        has_finalizers = endpoints and trees.items(endpoints.tree(), "metadata.finalizers")
+        has_finalizers = endpoints and trees.list_at(endpoints.tree(), "metadata.finalizers")
         if not has_finalizers:
             transaction.deletes.append(key)
 
@@ -355,7 +355,7 @@ def _earlier_commit_revision(
         return 0  # the stored object is unreadable, so it is not the one that we sent
     attempted = orjson.loads(transaction.puts[state.key])
     stored = orjson.loads(record.value)
-    is_ours = trees.text(attempted, "metadata.uid") == trees.text(stored, "metadata.uid")
+    is_ours = trees.text_at(attempted, "metadata.uid") == trees.text_at(stored, "metadata.uid")
     return record.created if is_ours else 0
 
 

@@ -94,7 +94,7 @@ class Update:
             old = scale.with_managers(old, served)  # the workload's Scale, with managedFields
         decoded = change.apply_to(old or {})
         new = decoded.tree
-        self.sent_version = trees.text(new, "metadata.resourceVersion")
+        self.sent_version = trees.text_at(new, "metadata.resourceVersion")
         self.body_warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
         if old is not None and change.is_patch:
             meta.check_has_name(new, attributes.name)
@@ -117,7 +117,7 @@ class Update:
     def decide(self, stored_old: Json | None) -> Decision:
         """Decide what to do with the stored object. Input and result are in the storage version."""
         served = self._served
-        old_version = trees.text(stored_old, "metadata.resourceVersion")
+        old_version = trees.text_at(stored_old, "metadata.resourceVersion")
         if old_version in self._awaiting_conversion:  # an earlier call needed a conversion webhook
             return Store(versions.to_storage(self._awaiting_conversion[old_version], served))
         current = None if stored_old is None else versions.from_storage(stored_old, served)

@@ -144,7 +144,7 @@ class Calls:
         is_external = True
         if location.service:
             service = self._service(location)
-            if external_name := trees.text(service, "spec.externalName"):
+            if external_name := trees.text_at(service, "spec.externalName"):
                 upstream = Upstream(location.scheme, external_name, location.port)
             else:
                 upstream = self._ready_endpoint(service, location)

@@ -117,7 +117,7 @@ class ExtensionServers:
             # A document that was never fetched counts as expired.
             fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
             if now_s - fetched_s >= SWAGGER_TTL_S:
-                spec = trees.members(entry.tree(), "spec")
+                spec = trees.dict_at(entry.tree(), "spec")
                 document = await self._get_json_or_empty(spec, "/openapi/v2", descriptions.SWAGGER)
                 self._swaggers[name] = now_s, document
             if document:
@@ -161,7 +161,7 @@ class ExtensionServers:
 
     def _service_and_slices(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
         """Return the service and its EndpointSlices."""
-        reference = trees.members(apiservice, "spec.service")
+        reference = trees.dict_at(apiservice, "spec.service")
         namespace = reference["namespace"]
         name = reference["name"]
         service = self._caches.of(SERVICES).get(paths.key(SERVICES, namespace, name))
@@ -175,25 +175,25 @@ class ExtensionServers:
 
         Someone else may have overwritten it, so the server must be checked again.
         """
-        reference = trees.members(apiservice, "spec.service")
+        reference = trees.dict_at(apiservice, "spec.service")
         failure = conditions.check_service(reference, *self._service_and_slices(apiservice))
         if failure is None:
-            return not trees.items(apiservice, "status.conditions")
+            return not trees.list_at(apiservice, "status.conditions")
         # `with_condition` returns None if the APIService already has this condition.
         return conditions.with_condition(apiservice, failure, self._clock.now()) is not None
 
     def _check_inputs(self, apiservice: Json) -> CheckInputs:
         service, slices = self._service_and_slices(apiservice)
-        versions = [trees.text(tree, "metadata.resourceVersion") for tree in slices]
-        resource_version = trees.text(service, "metadata.resourceVersion")
-        return (orjson.dumps(trees.members(apiservice, "spec")), resource_version, *versions)
+        versions = [trees.text_at(tree, "metadata.resourceVersion") for tree in slices]
+        resource_version = trees.text_at(service, "metadata.resourceVersion")
+        return (orjson.dumps(trees.dict_at(apiservice, "spec")), resource_version, *versions)
 
     async def _check(self, name: str, apiservice: Json) -> None:
         """Check one server and record its availability.
 
         Kubernetes: `AvailableConditionController`.
         """
-        spec = trees.members(apiservice, "spec")
+        spec = trees.dict_at(apiservice, "spec")
         condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
         old_discovery = self._discoveries.get(name)
         discovery = GroupVersionDiscovery(

@@ -53,7 +53,7 @@ class Limit:
             case "User":
                 return user
             case "SourceAndObject":
-                return "".join(trees.text(event, path) for path in (*_SOURCE, *_OBJECT))
+                return "".join(trees.text_at(event, path) for path in (*_SOURCE, *_OBJECT))
         return ""  # "Server": all events share one bucket
 
 

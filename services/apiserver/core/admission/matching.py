@@ -49,11 +49,11 @@ class Matcher:
     """The parsed rules and selectors of a webhook, or of a policy's matchResources."""
 
     def __init__(self, config: Json) -> None:
-        self._rules = trees.items(config, "rules") or trees.items(config, "resourceRules")
+        self._rules = trees.list_at(config, "rules") or trees.list_at(config, "resourceRules")
         # Without rules, matchResources matches every request, and a webhook none.
         is_webhook = "clientConfig" in config
         self._matches_all = not self._rules and not is_webhook
-        self._exclude_rules = trees.items(config, "excludeResourceRules")
+        self._exclude_rules = trees.list_at(config, "excludeResourceRules")
         self._is_exact = config.get("matchPolicy") == EXACT
         self._object_selector = labels.from_label_selector(config.get("objectSelector") or {})
         self.namespaces = labels.from_label_selector(config.get("namespaceSelector") or {})
@@ -126,7 +126,7 @@ def _find_match(
 
 
 def _resource_names(rule: Json) -> list[str]:
-    return trees.items(rule, "resourceNames")
+    return trees.list_at(rule, "resourceNames")
 
 
 def _matches_name(rule: Json, name: str | None) -> bool:
@@ -142,13 +142,13 @@ def _matches_rule(rule: Json, target: RequestTarget, resource: Resource) -> bool
         and _is_in_scope(rule.get("scope") or ANY, resource)
         and any(
             _matches_resource(pattern, resource.plural, target.subresource)
-            for pattern in trees.items(rule, "resources")
+            for pattern in trees.list_at(rule, "resources")
         )
     )
 
 
 def _matches_value(rule: Json, key: str, value: str) -> bool:
-    rule_values = trees.items(rule, key)
+    rule_values = trees.list_at(rule, key)
     return ANY in rule_values or value in rule_values
 
 

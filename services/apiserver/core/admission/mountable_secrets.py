@@ -25,13 +25,13 @@ def violations(pod: Json, account: Json) -> Iterator[str]:
     if trees.annotations_of(account).get(ANNOTATION) not in _TRUE:
         return
     refusal = f"is not allowed because service account {trees.name_of(account)} does not reference"
-    secrets = {secret.get("name") for secret in trees.items(account, "secrets")}
+    secrets = {secret.get("name") for secret in trees.list_at(account, "secrets")}
     for place, name in _secret_references(pod):
         if name and name not in secrets:
             yield f'{place} secret.secretName="{name}" {refusal} that secret'
-    pull_secrets = {secret.get("name") for secret in trees.items(account, "imagePullSecrets")}
-    for index, reference in enumerate(trees.items(pod, "spec.imagePullSecrets")):
-        name = trees.text(reference, "name")
+    pull_secrets = {secret.get("name") for secret in trees.list_at(account, "imagePullSecrets")}
+    for index, reference in enumerate(trees.list_at(pod, "spec.imagePullSecrets")):
+        name = trees.text_at(reference, "name")
         if name not in pull_secrets:
             yield f'imagePullSecrets[{index}].name="{name}" {refusal} that imagePullSecret'
 
@@ -47,13 +47,13 @@ def mirror_pod_violations(pod: Json) -> Iterator[str]:
 
 def _secret_references(pod: Json) -> Iterator[tuple[str, str]]:
     """Yield (start of the error message, Secret name or "") for each field that may name one."""
-    for volume in trees.items(pod, "spec.volumes"):
-        yield "volume with", trees.text(volume, "secret.secretName")
+    for volume in trees.list_at(pod, "spec.volumes"):
+        yield "volume with", trees.text_at(volume, "secret.secretName")
     for key, kind in _CONTAINERS.items():
-        for container in trees.items(pod, f"spec.{key}"):
+        for container in trees.list_at(pod, f"spec.{key}"):
             subject = f"{kind} {container['name']} with"
-            for variable in trees.items(container, "env"):
-                name = trees.text(variable, "valueFrom.secretKeyRef.name")
+            for variable in trees.list_at(container, "env"):
+                name = trees.text_at(variable, "valueFrom.secretKeyRef.name")
                 yield f"{subject} envVar {variable['name']} referencing", name
-            for source in trees.items(container, "envFrom"):
-                yield f"{subject} envFrom referencing", trees.text(source, "secretRef.name")
+            for source in trees.list_at(container, "envFrom"):
+                yield f"{subject} envFrom referencing", trees.text_at(source, "secretRef.name")

@@ -39,7 +39,7 @@ def classes(objects: Iterable[Json]) -> PriorityClasses:
     for tree in objects:
         policy = tree.get("preemptionPolicy")
         name = trees.name_of(tree)
-        by_name[name] = PriorityClass(name, trees.count(tree, "value"), policy)
+        by_name[name] = PriorityClass(name, trees.int_at(tree, "value"), policy)
         if tree.get("globalDefault"):
             defaults.append(by_name[name])
     default = min(defaults, key=lambda priority_class: priority_class.value, default=None)

@@ -38,10 +38,10 @@ def for_extended_resources(spec: Json) -> list[Json]:
     resources = {
         name
         for container in containers(spec, "containers", "initContainers")
-        for name in trees.members(container, "resources.requests")
+        for name in trees.dict_at(container, "resources.requests")
         if is_extended(name)
     }
-    pod_tolerations = trees.items(spec, "tolerations")
+    pod_tolerations = trees.list_at(spec, "tolerations")
     for key in sorted(resources):
         added = {"key": key, "operator": "Exists", "effect": "NoSchedule"}
         identity = _identity(added)

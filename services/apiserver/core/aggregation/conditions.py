@@ -49,11 +49,11 @@ def check_service(
     port = reference.get("port") or HTTPS_PORT
     if service is None:
         return Condition("False", "ServiceNotFound", f"{description} is not present")
-    if (trees.text(service, "spec.type") or "ClusterIP") != "ClusterIP":
+    if (trees.text_at(service, "spec.type") or "ClusterIP") != "ClusterIP":
         return None
     port_names = [
         str(service_port.get("name") or "")
-        for service_port in trees.items(service, "spec.ports")
+        for service_port in trees.list_at(service, "spec.ports")
         if service_port["port"] == port
     ]
     if not port_names:
@@ -88,7 +88,7 @@ def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | No
     condition = {"type": AVAILABLE, **({"lastTransitionTime": since} if since else {}), **fields}
     conditions: list[Any] = [
         condition if existing is old else existing
-        for existing in trees.items(apiservice, "status.conditions")
+        for existing in trees.list_at(apiservice, "status.conditions")
     ]
     if old is None:
         conditions.append(condition)
@@ -96,7 +96,7 @@ def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | No
 
 
 def _available_condition(apiservice: Json) -> Json | None:
-    for existing in trees.items(apiservice, "status.conditions"):
+    for existing in trees.list_at(apiservice, "status.conditions"):
         if existing.get("type") == AVAILABLE:
             condition: Json = existing
             return condition
@@ -106,9 +106,9 @@ def _available_condition(apiservice: Json) -> Json | None:
 def _has_ready_endpoint(endpoint_slice: Json, port_name: str) -> bool:
     has_port = any(
         (port.get("name") or "") == port_name and port.get("port")
-        for port in trees.items(endpoint_slice, "ports")
+        for port in trees.list_at(endpoint_slice, "ports")
     )
     return has_port and any(
         trees.at(endpoint, "conditions.ready") is not False
-        for endpoint in trees.items(endpoint_slice, "endpoints")
+        for endpoint in trees.list_at(endpoint_slice, "endpoints")
     )

@@ -86,11 +86,13 @@ class GroupVersionDiscovery:
 
 def resources_from_aggregated(document: Json, group: str, version: str) -> tuple[Json, ...]:
     """Return a version's resources from an aggregated discovery document, or ()."""
-    for group_entry in trees.items(document, "items"):
+    for group_entry in trees.list_at(document, "items"):
         if trees.name_of(group_entry) == group:
-            for version_entry in trees.items(group_entry, "versions"):
+            for version_entry in trees.list_at(group_entry, "versions"):
                 if version_entry.get("version") == version:
-                    return tuple(map(_with_response_kinds, trees.items(version_entry, "resources")))
+                    return tuple(
+                        map(_with_response_kinds, trees.list_at(version_entry, "resources"))
+                    )
     return ()
 
 
@@ -99,7 +101,7 @@ def openapi_url_of(index: Json, root: str) -> str:
 
     `root` is the group version's path, such as `apis/metrics.k8s.io/v1beta1`.
     """
-    return trees.text(trees.members(index, "paths").get(root), "serverRelativeURL")
+    return trees.text_at(trees.dict_at(index, "paths").get(root), "serverRelativeURL")
 
 
 def resources_from_legacy(document: Any) -> tuple[Json, ...]:
@@ -156,7 +158,7 @@ def _with_response_kinds(entry: Json) -> Json:
     """Fill in missing responseKind fields, without which some clients crash."""
     subresources = [
         {**subresource, "responseKind": subresource.get("responseKind") or _EMPTY_GVK}
-        for subresource in trees.items(entry, "subresources")
+        for subresource in trees.list_at(entry, "subresources")
     ]
     resource = {**entry, "responseKind": entry.get("responseKind") or _EMPTY_GVK}
     return {**resource, "subresources": subresources} if subresources else resource

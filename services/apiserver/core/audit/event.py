@@ -107,7 +107,7 @@ class Event:
         """Record the request body; its metadata completes the objectRef."""
         if isinstance(body, dict) and self._object_ref:
             for key in ("namespace", "name", "uid", "resourceVersion"):
-                value = trees.text(body, f"metadata.{key}")
+                value = trees.text_at(body, f"metadata.{key}")
                 if value and not self._object_ref.get(key):
                     self._object_ref[key] = value
         if self.level >= REQUEST:
@@ -216,7 +216,7 @@ def _format_object_ref(reference: Json) -> Json:
 
 
 def _without_managed_fields(tree: Json) -> Json:
-    metadata = trees.members(tree, "metadata")
+    metadata = trees.dict_at(tree, "metadata")
     if "managedFields" not in metadata:
         return dict(tree)
     return {**tree, "metadata": trees.without(metadata, "managedFields")}

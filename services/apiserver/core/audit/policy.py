@@ -125,11 +125,12 @@ class Policy:
 
     def __init__(self, tree: Json) -> None:
         """Parse a Policy that has passed `check`."""
-        omitted = trees.items(tree, "omitStages")
+        omitted = trees.list_at(tree, "omitStages")
         omits_managed_fields = tree.get("omitManagedFields") is True
         self._default = Detail(LEVELS.index("None"), frozenset(omitted), omits_managed_fields)
         self._rules = [
-            _parse_rule(rule, omitted, omits_managed_fields) for rule in trees.items(tree, "rules")
+            _parse_rule(rule, omitted, omits_managed_fields)
+            for rule in trees.list_at(tree, "rules")
         ]
 
     def detail(self, user: Requester, access: Access) -> Detail:
@@ -143,10 +144,10 @@ class Policy:
 def check(tree: Json) -> Iterator[Cause]:
     """Validate an audit Policy."""
     yield from _validate_stages(tree, "omitStages")
-    if not trees.items(tree, "rules"):
+    if not trees.list_at(tree, "rules"):
         yield checks.required("rules", "loaded illegal policy with 0 rules")
     for path, rule in trees.indexed(tree, "rules"):
-        level = trees.text(rule, "level")
+        level = trees.text_at(rule, "level")
         if not level:
             yield checks.required(f"{path}.level")
         elif level not in LEVELS:
@@ -163,25 +164,25 @@ def _parse_rule(
     override = tree.get("omitManagedFields")
     detail = Detail(
         level=LEVELS.index(tree["level"]),
-        omitted_stages=frozenset((*policy_omitted_stages, *trees.items(tree, "omitStages"))),
+        omitted_stages=frozenset((*policy_omitted_stages, *trees.list_at(tree, "omitStages"))),
         omits_managed_fields=policy_omits_managed_fields if override is None else override,
     )
     resources = [
         GroupResources(
-            group=trees.text(entry, "group"),
-            resources=trees.items(entry, "resources"),
-            names=trees.items(entry, "resourceNames"),
+            group=trees.text_at(entry, "group"),
+            resources=trees.list_at(entry, "resources"),
+            names=trees.list_at(entry, "resourceNames"),
         )
-        for entry in trees.items(tree, "resources")
+        for entry in trees.list_at(tree, "resources")
     ]
     return Rule(
         detail,
-        users=trees.items(tree, "users"),
-        groups=trees.items(tree, "userGroups"),
-        verbs=trees.items(tree, "verbs"),
+        users=trees.list_at(tree, "users"),
+        groups=trees.list_at(tree, "userGroups"),
+        verbs=trees.list_at(tree, "verbs"),
         resources=resources,
-        namespaces=trees.items(tree, "namespaces"),
-        paths=trees.items(tree, "nonResourceURLs"),
+        namespaces=trees.list_at(tree, "namespaces"),
+        paths=trees.list_at(tree, "nonResourceURLs"),
     )
 
 
@@ -193,7 +194,7 @@ def _path_matches(path: str, pattern: str) -> bool:
 
 def _validate_urls(rule: Json, path: str) -> Iterator[Cause]:
     field = f"{path}.nonResourceURLs"
-    urls = trees.items(rule, "nonResourceURLs")
+    urls = trees.list_at(rule, "nonResourceURLs")
     for index, url in enumerate(urls):
         if url != "*" and not url.startswith("/"):
             message = "non-resource URL rules must begin with a '/' character"
@@ -207,8 +208,8 @@ def _validate_urls(rule: Json, path: str) -> Iterator[Cause]:
 
 
 def _validate_resources(rule: Json, path: str) -> Iterator[Cause]:
-    for entry in trees.items(rule, "resources"):
-        group = trees.text(entry, "group")
+    for entry in trees.list_at(rule, "resources"):
+        group = trees.text_at(entry, "group")
         if group not in ("", "*") and (messages := list(names.dns1123_subdomain(group))):
             yield checks.invalid(f"{path}.resources.group", group, ",".join(messages))
         if (resource_names := entry.get("resourceNames")) and not entry.get("resources"):

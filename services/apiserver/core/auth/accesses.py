@@ -50,27 +50,27 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     """Parse an access review's resourceAttributes. Also return errors for ignored selectors."""
     errors: list[str] = []
     access = Access(
-        verb=trees.text(attributes, "verb"),
-        group=trees.text(attributes, "group"),
-        version=trees.text(attributes, "version"),
-        resource=trees.text(attributes, "resource"),
-        subresource=trees.text(attributes, "subresource"),
-        namespace=trees.text(attributes, "namespace"),
-        name=trees.text(attributes, "name"),
+        verb=trees.text_at(attributes, "verb"),
+        group=trees.text_at(attributes, "group"),
+        version=trees.text_at(attributes, "version"),
+        resource=trees.text_at(attributes, "resource"),
+        subresource=trees.text_at(attributes, "subresource"),
+        namespace=trees.text_at(attributes, "namespace"),
+        name=trees.text_at(attributes, "name"),
     )
     by_fields = access.fields
     by_labels = access.labels
     if selector := trees.at(attributes, "fieldSelector"):
         try:
-            raw = trees.text(selector, "rawSelector")
-            terms = tuple(map(_parse_field_requirement, trees.items(selector, "requirements")))
+            raw = trees.text_at(selector, "rawSelector")
+            terms = tuple(map(_parse_field_requirement, trees.list_at(selector, "requirements")))
             by_fields = fields.parse(raw) if raw else FieldSelector(terms)
         except (BadRequest, ValueError):
             errors.append(_IGNORED_SELECTOR_ERROR.format("fieldSelector"))
     if selector := trees.at(attributes, "labelSelector"):
         try:
-            raw = trees.text(selector, "rawSelector")
-            label_selector = {"matchExpressions": trees.items(selector, "requirements")}
+            raw = trees.text_at(selector, "rawSelector")
+            label_selector = {"matchExpressions": trees.list_at(selector, "requirements")}
             by_labels = labels.parse(raw) if raw else labels.from_label_selector(label_selector)
         except BadRequest:
             errors.append(_IGNORED_SELECTOR_ERROR.format("labelSelector"))

@@ -93,15 +93,15 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
     """Parse a configuration into its authorizers and validation errors."""
     modes: list[Mode] = []
     causes: list[Cause] = []
-    if not trees.items(tree, "authorizers"):
+    if not trees.list_at(tree, "authorizers"):
         causes.append(
             checks.required("authorizers", "at least one authorization mode must be defined")
         )
     seen_types: set[str] = set()
     seen_names: set[str] = set()
     for path, authorizer in trees.indexed(tree, "authorizers"):
-        authorizer_type = trees.text(authorizer, "type")
-        name = trees.text(authorizer, "name")
+        authorizer_type = trees.text_at(authorizer, "type")
+        name = trees.text_at(authorizer, "name")
         if not authorizer_type:
             causes.append(checks.required(f"{path}.type"))
         elif authorizer_type not in MODES:
@@ -140,7 +140,7 @@ def _parse_webhook(
         causes.append(checks.required(f"{path}.webhook", "required when type=Webhook"))
         return None
     errors_before = len(causes)
-    timeout_s = _parse_duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
+    timeout_s = _parse_duration_s(f"{path}.timeout", trees.text_at(config, "timeout"), causes)
     is_timeout_parsed = len(causes) == errors_before
     if is_timeout_parsed and not 0 < timeout_s <= _TIMEOUT_MAX_S:
         detail = "must be > 0s and <= 30s"
@@ -165,7 +165,7 @@ def _parse_webhook(
     failure_policy = _parse_choice(path, config, "failurePolicy", _FAILURE_POLICIES, causes)
     conditions = _compile_conditions(path, config, compile_, causes)
     file = _parse_kubeconfig_path(
-        f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes
+        f"{path}.connectionInfo", trees.dict_at(config, "connectionInfo"), causes
     )
     if len(causes) > errors_before:
         return None
@@ -202,7 +202,7 @@ def _parse_cache_ttl_s(
 ) -> float:
     """Parse the cache TTL in `ttl_field`; 0 if `enabled_field` is false."""
     ttl_s = _parse_duration_s(
-        f"{path}.{ttl_field}", trees.text(config, ttl_field) or default, causes
+        f"{path}.{ttl_field}", trees.text_at(config, ttl_field) or default, causes
     )
     if ttl_s < 0:
         causes.append(checks.invalid(f"{path}.{ttl_field}", config[ttl_field], "must be > 0s"))
@@ -212,14 +212,14 @@ def _parse_cache_ttl_s(
 def _parse_choice(
     path: str, config: Json, field: str, supported: tuple[str, ...], causes: list[Cause]
 ) -> str:
-    value = trees.text(config, field)
+    value = trees.text_at(config, field)
     causes += checks.required_one_of(f"{path}.{field}", value, supported)
     return value
 
 
 def _parse_kubeconfig_path(path: str, connection: Json, causes: list[Cause]) -> str:
-    connection_type = trees.text(connection, "type")
-    file = trees.text(connection, "kubeConfigFile")
+    connection_type = trees.text_at(connection, "type")
+    file = trees.text_at(connection, "kubeConfigFile")
     if not connection_type:
         causes.append(checks.required(f"{path}.type"))
     elif connection_type != _KUBECONFIG_CONNECTION:
@@ -237,9 +237,9 @@ def _parse_kubeconfig_path(path: str, connection: Json, causes: list[Cause]) -> 
 def _compile_conditions(
     path: str, config: Json, compile_: Compile, causes: list[Cause]
 ) -> tuple[Condition, ...]:
-    match_conditions = trees.items(config, "matchConditions")
+    match_conditions = trees.list_at(config, "matchConditions")
     field = "matchConditionSubjectAccessReviewVersion"
-    version = trees.text(config, field)
+    version = trees.text_at(config, field)
     if match_conditions and not version:
         detail = "required if match conditions are specified"
         causes.append(checks.required(f"{path}.{field}", detail))
@@ -252,7 +252,7 @@ def _compile_conditions(
         return ()
     compiled_conditions: dict[str, Condition] = {}
     for item_path, condition in trees.indexed(config, "matchConditions", f"{path}."):
-        text = trees.text(condition, "expression")
+        text = trees.text_at(condition, "expression")
         if not text.strip():
             causes.append(checks.required(f"{item_path}.expression"))
         elif text in compiled_conditions:

@@ -43,10 +43,10 @@ def secret_of(token: str) -> str:
 def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
     """Verify a token against its Secret. Return the user, or the reason for rejection."""
     id_, _, token_secret = token.partition(".")
-    data = trees.members(secret, "data")
-    if trees.text(secret, "metadata.deletionTimestamp"):
+    data = trees.dict_at(secret, "data")
+    if trees.text_at(secret, "metadata.deletionTimestamp"):
         return "is deleted and awaiting removal"
-    if trees.text(secret, "type") != well_known.BOOTSTRAP_TOKEN_SECRET:
+    if trees.text_at(secret, "type") != well_known.BOOTSTRAP_TOKEN_SECRET:
         return f"has invalid type, expected {well_known.BOOTSTRAP_TOKEN_SECRET}"
     if not hmac.compare_digest(_decoded_value(data, "token-secret"), token_secret.encode()):
         return "has invalid value for key token-secret"

@@ -206,8 +206,8 @@ def _reconcile_rules(role: Json, desired: Json) -> None:
     required = [] if "aggregationRule" in desired else desired["rules"]
     if current != required and (missing := list(_missing_grants(current, required))):
         role["rules"] = [*current, *map(grants.rule, missing)]
-    selectors = trees.items(role, "aggregationRule.clusterRoleSelectors")
-    desired_selectors = trees.items(desired, "aggregationRule.clusterRoleSelectors")
+    selectors = trees.list_at(role, "aggregationRule.clusterRoleSelectors")
+    desired_selectors = trees.list_at(desired, "aggregationRule.clusterRoleSelectors")
     missing_selectors = [selector for selector in desired_selectors if selector not in selectors]
     if role.get("aggregationRule") is not None and not desired_selectors:
         del role["aggregationRule"]

@@ -130,8 +130,8 @@ class _Parser:
 
     def parse_mapping(self, tree: Json, path: str, *, needs_prefix: bool) -> Mapping:
         """Parse a claim mapping."""
-        claim = trees.text(tree, "claim")
-        text = trees.text(tree, "expression")
+        claim = trees.text_at(tree, "claim")
+        text = trees.text_at(tree, "expression")
         prefix = tree.get("prefix")
         if claim and text:
             self.causes.append(checks.invalid(path, "", "claim and expression can't both be set"))
@@ -156,10 +156,10 @@ class _Parser:
         required: dict[str, str] = {}
         rules: dict[str, Rule] = {}
         for rule_path, rule in trees.indexed(tree, "claimValidationRules", f"{path}."):
-            claim = trees.text(rule, "claim")
-            text = trees.text(rule, "expression")
-            message = trees.text(rule, "message")
-            value = trees.text(rule, "requiredValue")
+            claim = trees.text_at(rule, "claim")
+            text = trees.text_at(rule, "expression")
+            message = trees.text_at(rule, "message")
+            value = trees.text_at(rule, "requiredValue")
             if claim and text:
                 detail = "claim and expression can't both be set"
                 self.causes.append(checks.invalid(rule_path, claim, detail))
@@ -182,8 +182,8 @@ class _Parser:
     def parse_user_rules(self, tree: Json, path: str) -> list[Rule]:
         rules: dict[str, Rule] = {}
         for rule_path, rule in trees.indexed(tree, "userValidationRules", f"{path}."):
-            text = trees.text(rule, "expression")
-            message = trees.text(rule, "message")
+            text = trees.text_at(rule, "expression")
+            message = trees.text_at(rule, "message")
             if text:
                 self._add_rule(rules, f"{rule_path}.expression", text, message, "user")
             else:
@@ -194,8 +194,8 @@ class _Parser:
         """Parse `claimMappings.extra` into pairs of a key and the expression for its value."""
         expressions: dict[str, Expression] = {}
         for item_path, item in trees.indexed(tree, "extra", f"{path}."):
-            key = trees.text(item, "key")
-            text = trees.text(item, "valueExpression")
+            key = trees.text_at(item, "key")
+            text = trees.text_at(item, "valueExpression")
             self.causes += _validate_extra_key(f"{item_path}.key", key)
             if key in expressions:
                 self.causes.append(checks.duplicate(f"{item_path}.key", key))
@@ -231,22 +231,22 @@ def read(
     for path, authenticator in trees.indexed(tree, "jwt"):
         issuers.append(_parse_issuer(authenticator, path, parser, own_issuers))
         for url_field, seen_urls in seen_urls_by_field.items():
-            if url := trees.text(authenticator, f"issuer.{url_field}"):
+            if url := trees.text_at(authenticator, f"issuer.{url_field}"):
                 if url in seen_urls:
                     parser.causes.append(checks.duplicate(f"{path}.issuer.{url_field}", url))
                 seen_urls.add(url)
-    anonymous = trees.members(tree, "anonymous")
-    if not anonymous.get("enabled") and (conditions := trees.items(anonymous, "conditions")):
+    anonymous = trees.dict_at(tree, "anonymous")
+    if not anonymous.get("enabled") and (conditions := trees.list_at(anonymous, "conditions")):
         detail = "enabled should be set to true when conditions are defined"
         parser.causes.append(checks.invalid("anonymous.conditions", conditions, detail))
     return issuers, parser.causes
 
 
 def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) -> Issuer:
-    issuer = trees.members(tree, "issuer")
+    issuer = trees.dict_at(tree, "issuer")
     issuer_path = f"{path}.issuer"
-    url = trees.text(issuer, "url")
-    discovery_url = trees.text(issuer, "discoveryURL")
+    url = trees.text_at(issuer, "url")
+    discovery_url = trees.text_at(issuer, "discoveryURL")
     parser.causes += _validate_url(f"{issuer_path}.url", url, own_issuers)
     if discovery_url:
         if url.rstrip("/") == discovery_url.rstrip("/"):
@@ -257,25 +257,27 @@ def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[
         parser.causes += _validate_url(f"{issuer_path}.discoveryURL", discovery_url, own_issuers=())
     parser.causes += _validate_audiences(issuer_path, issuer)
     required, claim_rules = parser.parse_claim_rules(tree, path)
-    mappings = trees.members(tree, "claimMappings")
+    mappings = trees.dict_at(tree, "claimMappings")
     mappings_path = f"{path}.claimMappings"
-    username_config = trees.members(mappings, "username")
+    username_config = trees.dict_at(mappings, "username")
     username = parser.parse_mapping(username_config, f"{mappings_path}.username", needs_prefix=True)
-    if not trees.text(username_config, "claim") and not trees.text(username_config, "expression"):
+    if not trees.text_at(username_config, "claim") and not trees.text_at(
+        username_config, "expression"
+    ):
         detail = "claim or expression is required"
         parser.causes.append(checks.required(f"{mappings_path}.username", detail))
     extra = parser.parse_extra(mappings, mappings_path)
     other_expressions = [expression for _, expression in extra]
     other_expressions += [rule.expression for rule in claim_rules]
     _require_email_verified(username, mappings, other_expressions, mappings_path, parser)
-    groups_config = trees.members(mappings, "groups")
+    groups_config = trees.dict_at(mappings, "groups")
     groups = parser.parse_mapping(groups_config, f"{mappings_path}.groups", needs_prefix=True)
-    uid_config = trees.members(mappings, "uid")
+    uid_config = trees.dict_at(mappings, "uid")
     uid = parser.parse_mapping(uid_config, f"{mappings_path}.uid", needs_prefix=False)
     user_rules = parser.parse_user_rules(tree, path)
     return Issuer(
         url=url,
-        audiences=tuple(trees.items(issuer, "audiences")),
+        audiences=tuple(trees.list_at(issuer, "audiences")),
         username=username,
         groups=groups,
         uid=uid,
@@ -284,7 +286,7 @@ def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[
         claim_rules=claim_rules,
         user_rules=user_rules,
         discovery_url=discovery_url,
-        authority=trees.text(issuer, "certificateAuthority"),
+        authority=trees.text_at(issuer, "certificateAuthority"),
     )
 
 
@@ -308,7 +310,7 @@ def _require_email_verified(
             "claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when "
             "claims.email is used in claimMappings.username.expression"
         )
-        text = trees.text(mappings, "username.expression")
+        text = trees.text_at(mappings, "username.expression")
         parser.causes.append(checks.invalid(f"{path}.username.expression", text, detail))
 
 
@@ -332,8 +334,8 @@ def _validate_url(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[C
 
 
 def _validate_audiences(path: str, issuer: Json) -> Iterator[Cause]:
-    audiences = trees.items(issuer, "audiences")
-    policy = trees.text(issuer, "audienceMatchPolicy")
+    audiences = trees.list_at(issuer, "audiences")
+    policy = trees.text_at(issuer, "audienceMatchPolicy")
     if not audiences:
         yield checks.required(f"{path}.audiences", f"at least one {path}.audiences is required")
     for index, audience in enumerate(audiences):

@@ -76,7 +76,7 @@ class NodeGraph:
         old = self._pods.pop((namespace, name), None)
         if old is not None:
             self._remove_references(old)
-        node = trees.text(pod, "spec.nodeName")
+        node = trees.text_at(pod, "spec.nodeName")
         if pod is None or not node:
             return
         # Nodes can create mirror pods, so those must not grant any access.
@@ -97,7 +97,7 @@ class NodeGraph:
                     del self._volumes_by_secret[key]
         if volume is None:
             return
-        claim_ref = trees.members(volume, "spec.claimRef")
+        claim_ref = trees.dict_at(volume, "spec.claimRef")
         namespace = claim_ref.get("namespace") or ""
         # A PV without a claimRef is used by no pod, so it grants access to no Secrets.
         secrets = tuple(

@@ -51,7 +51,7 @@ def pod(write: NodeWrite) -> str | None:
     """Allow a node to create only its own mirror pods, and delete only its own pods."""
     subject = f'node "{write.node}"'
     if write.verb == "delete":
-        if trees.text(write.old or write.pod, "spec.nodeName") != write.node:
+        if trees.text_at(write.old or write.pod, "spec.nodeName") != write.node:
             return f"{subject} can only delete pods with spec.nodeName set to itself"
         return None
     if write.verb != "create":
@@ -65,9 +65,9 @@ def pod(write: NodeWrite) -> str | None:
             f'pod does not have "{well_known.MIRROR_POD}" annotation, '
             f"{subject} can only create mirror pods"
         )
-    if trees.text(new, "spec.nodeName") != write.node:
+    if trees.text_at(new, "spec.nodeName") != write.node:
         return f"{subject} can only create pods with spec.nodeName set to itself"
-    if (fault := _check_owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
+    if (fault := _check_owner(write, trees.list_at(new, "metadata.ownerReferences"))) is not None:
         return fault
     referenced = _referenced_resource(new)
     return f"{subject} can not create pods that reference {referenced}" if referenced else None
@@ -78,7 +78,7 @@ def pod_status(write: NodeWrite) -> str | None:
     new = write.new or {}
     old = write.old or {}
     subject = f'node "{write.node}"'
-    if trees.text(old, "spec.nodeName") != write.node:
+    if trees.text_at(old, "spec.nodeName") != write.node:
         return f"{subject} can only update pod status for pods with spec.nodeName set to itself"
     if trees.labels_of(new) != trees.labels_of(old):
         return f"{subject} cannot update labels through pod status"
@@ -93,7 +93,7 @@ def pod_status(write: NodeWrite) -> str | None:
 
 def eviction(write: NodeWrite) -> str | None:
     """Allow a node to evict only its own pods."""
-    if trees.text(write.pod, "spec.nodeName") == write.node:
+    if trees.text_at(write.pod, "spec.nodeName") == write.node:
         return None
     return f"node {write.node} can only evict pods with spec.nodeName set to itself"
 
@@ -117,10 +117,10 @@ def node(write: NodeWrite) -> str | None:
         return None
     if config_source is not None and config_source != trees.at(old, "spec.configSource"):
         return f"{subject} is not allowed to update configSource to a new non-nil configSource"
-    if trees.items(new, "spec.taints") != trees.items(old, "spec.taints"):
+    if trees.list_at(new, "spec.taints") != trees.list_at(old, "spec.taints"):
         return f"{subject} is not allowed to modify taints"
     owners_path = "metadata.ownerReferences"
-    if trees.items(new, owners_path) != trees.items(old, owners_path):
+    if trees.list_at(new, owners_path) != trees.list_at(old, owners_path):
         return f"{subject} is not allowed to modify ownerReferences"
     if labels := _forbidden_labels(trees.labels_of(new), trees.labels_of(old)):
         return f"is not allowed to modify labels: {labels}"
@@ -155,20 +155,20 @@ def volume(write: NodeWrite) -> str | None:
 
 def token(write: NodeWrite) -> str | None:
     """Allow a node to request only ServiceAccount tokens that are bound to its own pods."""
-    spec = trees.members(write.new, "spec")
+    spec = trees.dict_at(write.new, "spec")
     bound_ref = spec.get("boundObjectRef") or {}
     is_pod = (bound_ref.get("apiVersion"), bound_ref.get("kind")) == ("v1", "Pod")
     if not is_pod or not bound_ref.get("name"):
         return "node requested token not bound to a pod"
     if not bound_ref.get("uid"):
         return "node requested token with a pod binding without a uid"
-    pod_uid = trees.text(write.pod, "metadata.uid")
+    pod_uid = trees.text_at(write.pod, "metadata.uid")
     if bound_ref["uid"] != pod_uid:
         return (
             f"the UID in the bound object reference ({bound_ref['uid']}) does not match the UID in "
             "record. The object might have been deleted and then recreated"
         )
-    if trees.text(write.pod, "spec.nodeName") != write.node:
+    if trees.text_at(write.pod, "spec.nodeName") != write.node:
         return "node requested token bound to a pod scheduled on a different node"
     return None
 
@@ -179,13 +179,13 @@ def foreign_audience(write: NodeWrite) -> str | None:
     This is not a rule: the caller goes on to check whether the node may request the returned
     audience. Raises ValueError if the request has more than one audience.
     """
-    audiences = trees.items(write.new, "spec.audiences")
+    audiences = trees.list_at(write.new, "spec.audiences")
     if len(audiences) > 1:
         raise ValueError("node may only request 0 or 1 audiences")
     audience = str(audiences[0]) if audiences else ""
-    for pod_volume in trees.items(write.pod, "spec.volumes"):
-        for source in trees.items(pod_volume, "projected.sources"):
-            if "serviceAccountToken" in source and trees.text(source, _AUDIENCE) == audience:
+    for pod_volume in trees.list_at(write.pod, "spec.volumes"):
+        for source in trees.list_at(pod_volume, "projected.sources"):
+            if "serviceAccountToken" in source and trees.text_at(source, _AUDIENCE) == audience:
                 return None
     return audience
 
@@ -208,9 +208,12 @@ def csi_node(write: NodeWrite) -> str | None:
 
 def certificate_request(write: NodeWrite) -> str | None:
     """Allow a node to request kubelet certificates only in its own name."""
-    if write.verb != "create" or trees.text(write.new, "spec.signerName") not in _KUBELET_SIGNERS:
+    if (
+        write.verb != "create"
+        or trees.text_at(write.new, "spec.signerName") not in _KUBELET_SIGNERS
+    ):
         return None
-    pem = base64.b64decode(trees.text(write.new, "spec.request"))
+    pem = base64.b64decode(trees.text_at(write.new, "spec.request"))
     user = f"system:node:{write.node}"
     if certificate_rules.subject_values(pem, "CN") == [user]:
         return None
@@ -221,7 +224,7 @@ def pod_certificate(write: NodeWrite) -> str | None:
     """Allow a node to create PodCertificateRequests only in its own name."""
     if write.verb != "create":
         return f"unexpected operation {write.verb.upper()}"
-    if (name := trees.text(write.new, "spec.nodeName")) == write.node:
+    if (name := trees.text_at(write.new, "spec.nodeName")) == write.node:
         return None
     return (
         f'PodCertificateRequest.Spec.NodeName="{name}", which is not the requesting node '
@@ -232,7 +235,7 @@ def pod_certificate(write: NodeWrite) -> str | None:
 def resource_slice(write: NodeWrite) -> str | None:
     """Allow a node to create and delete only its own ResourceSlices."""
     tree = write.new if write.verb == "create" else write.old
-    if write.verb == "update" or trees.text(tree, "spec.nodeName") == write.node:
+    if write.verb == "update" or trees.text_at(tree, "spec.nodeName") == write.node:
         return None
     return f"can only {write.verb} ResourceSlice with the same NodeName as the requesting node"
 
@@ -280,9 +283,9 @@ def _referenced_resource(new: Json) -> str:
     for resource in (ACCOUNTS, SECRETS, CONFIG_MAPS):
         if resource in referenced:
             return resource
-    if trees.items(new, "spec.resourceClaims"):
+    if trees.list_at(new, "spec.resourceClaims"):
         return "resourceclaims"
-    for pod_volume in trees.items(new, "spec.volumes"):
+    for pod_volume in trees.list_at(new, "spec.volumes"):
         for kind in pod_volume.keys() - {"name"} - _SELF_CONTAINED_VOLUMES:
             match kind:
                 case "persistentVolumeClaim":
@@ -292,7 +295,7 @@ def _referenced_resource(new: Json) -> str:
                 case "csi":
                     return "csidrivers (via CSI volumes)"
                 case "projected":
-                    sources = trees.items(pod_volume, "projected.sources")
+                    sources = trees.list_at(pod_volume, "projected.sources")
                     for key in ("clusterTrustBundle", "podCertificate"):
                         if any(key in source for source in sources):
                             return f"{key.lower()}s"  # the resource, such as "clustertrustbundles"

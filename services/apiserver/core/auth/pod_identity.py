@@ -20,7 +20,7 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
     If an object is missing or was recreated, this raises Unexplained, an API error without a
     `reason`, so that the kubelet retries.
     """
-    spec = trees.members(write.new, "spec")
+    spec = trees.dict_at(write.new, "spec")
     node = write.node
     pod_text = f'pod "{write.namespace}/{spec["podName"]}"'
     request_text = f"PodCertificateRequest for {pod_text}"
@@ -31,17 +31,17 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
         raise Unexplained(f'{request_text} names node UID "{spec["nodeUID"]}", {detail}')
     if write.pod is None:
         raise _not_found_error(pod_text, f'pod "{spec["podName"]}"')
-    pod_uid = trees.text(write.pod, "metadata.uid")
+    pod_uid = trees.text_at(write.pod, "metadata.uid")
     if spec["podUID"] != pod_uid:
         detail = f'which differs from running pod "{pod_uid}"'
         raise Unexplained(f'{request_text} contains pod UID ("{spec["podUID"]}") {detail}')
-    if trees.text(write.pod, "spec.nodeName") != node:
+    if trees.text_at(write.pod, "spec.nodeName") != node:
         return f'{pod_text} is not running on node "{node}" named in the PodCertificateRequest'
     if well_known.MIRROR_POD in trees.annotations_of(write.pod):
         return f"{pod_text} is a mirror pod"
     name = spec["serviceAccountName"]
     named_uid = spec["serviceAccountUID"]
-    pod_account = trees.text(write.pod, "spec.serviceAccountName")
+    pod_account = trees.text_at(write.pod, "spec.serviceAccountName")
     if name != pod_account:
         detail = f'that differs from running pod ("{pod_account}")'
         return f'{request_text} contains serviceAccountName ("{name}") {detail}'
@@ -49,7 +49,7 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
         raise _not_found_error(
             f'service account "{write.namespace}/{name}"', f'serviceaccount "{name}"'
         )
-    account_uid = trees.text(account, "metadata.uid")
+    account_uid = trees.text_at(account, "metadata.uid")
     if named_uid != account_uid:
         detail = f'which differs from the running service account ("{account_uid}")'
         raise Unexplained(f'{request_text} names service account UID "{named_uid}", {detail}')
@@ -59,9 +59,9 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
 def mounts_signer(pod: Json | None, signer: str) -> bool:
     """Return whether a pod has a podCertificate projection for a signer."""
     return any(
-        trees.text(source, "podCertificate.signerName") == signer
-        for volume in trees.items(pod, "spec.volumes")
-        for source in trees.items(volume, "projected.sources")
+        trees.text_at(source, "podCertificate.signerName") == signer
+        for volume in trees.list_at(pod, "spec.volumes")
+        for source in trees.list_at(volume, "projected.sources")
     )
 
 

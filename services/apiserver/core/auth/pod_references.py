@@ -19,7 +19,7 @@ _CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
     """Yield (resource, name) for each object that a pod references; names may be empty."""
-    spec = trees.members(pod, "spec")
+    spec = trees.dict_at(pod, "spec")
     yield ACCOUNTS, spec.get("serviceAccountName") or ""
     for reference in spec.get("imagePullSecrets") or ():
         yield SECRETS, reference.get("name") or ""
@@ -38,7 +38,7 @@ def secrets_of_volume(volume: Json, namespace: str) -> Iterator[tuple[str, str]]
 
     `namespace` is that of the bound PVC.
     """
-    for source in trees.members(volume, "spec").values():
+    for source in trees.dict_at(volume, "spec").values():
         if not isinstance(source, dict):
             continue
         if name := source.get("secretName"):
@@ -55,12 +55,12 @@ def secrets_of_volume(volume: Json, namespace: str) -> Iterator[tuple[str, str]]
 
 def _of_container(container: Json) -> Iterator[tuple[str, str]]:
     for source in container.get("envFrom") or ():
-        yield SECRETS, trees.text(source, "secretRef.name")
-        yield CONFIG_MAPS, trees.text(source, "configMapRef.name")
+        yield SECRETS, trees.text_at(source, "secretRef.name")
+        yield CONFIG_MAPS, trees.text_at(source, "configMapRef.name")
     for variable in container.get("env") or ():
         if origin := variable.get("valueFrom"):
-            yield SECRETS, trees.text(origin, "secretKeyRef.name")
-            yield CONFIG_MAPS, trees.text(origin, "configMapKeyRef.name")
+            yield SECRETS, trees.text_at(origin, "secretKeyRef.name")
+            yield CONFIG_MAPS, trees.text_at(origin, "configMapKeyRef.name")
 
 
 def _of_volume(volume: Json) -> Iterator[tuple[str, str]]:
@@ -74,22 +74,25 @@ def _of_volume(volume: Json) -> Iterator[tuple[str, str]]:
                 yield CLAIMS, source.get("claimName") or ""
             case "projected":
                 for projection in source.get("sources") or ():
-                    yield SECRETS, trees.text(projection, "secret.name")
-                    yield CONFIG_MAPS, trees.text(projection, "configMap.name")
+                    yield SECRETS, trees.text_at(projection, "secret.name")
+                    yield CONFIG_MAPS, trees.text_at(projection, "configMap.name")
             case _:
                 yield SECRETS, source.get("secretName") or ""
-                yield SECRETS, trees.text(source, "secretRef.name")
-                yield SECRETS, trees.text(source, "nodePublishSecretRef.name")
+                yield SECRETS, trees.text_at(source, "secretRef.name")
+                yield SECRETS, trees.text_at(source, "nodePublishSecretRef.name")
 
 
 def _of_resource_claims(pod: Json) -> Iterator[tuple[str, str]]:
     generated_names = {
         status.get("name"): status.get("resourceClaimName") or ""
-        for status in trees.items(pod, "status.resourceClaimStatuses")
+        for status in trees.list_at(pod, "status.resourceClaimStatuses")
     }
-    for claim in trees.items(pod, "spec.resourceClaims"):
+    for claim in trees.list_at(pod, "spec.resourceClaims"):
         yield (
             RESOURCE_CLAIMS,
             claim.get("resourceClaimName") or generated_names.get(claim.get("name"), ""),
         )
-    yield RESOURCE_CLAIMS, trees.text(pod, "status.extendedResourceClaimStatus.resourceClaimName")
+    yield (
+        RESOURCE_CLAIMS,
+        trees.text_at(pod, "status.extendedResourceClaimStatus.resourceClaimName"),
+    )

@@ -247,9 +247,9 @@ class Policy:
 
 def _parse_binding(key: ObjectKey, binding: Json) -> _Binding:
     namespace, _ = key
-    reference = trees.members(binding, "roleRef")
+    reference = trees.dict_at(binding, "roleRef")
     role_namespace = namespace if reference.get("kind") == "Role" else ""
-    parsed = (_parse_subject(subject, namespace) for subject in trees.items(binding, "subjects"))
+    parsed = (_parse_subject(subject, namespace) for subject in trees.list_at(binding, "subjects"))
     subjects = dict.fromkeys(subject for subject in parsed if subject is not None)
     return _Binding(key, (role_namespace, reference.get("name", "")), tuple(subjects))
 

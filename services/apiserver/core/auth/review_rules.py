@@ -37,7 +37,7 @@ def validate_local(review: Json) -> Causes:
     yield from _validate_metadata(review, allowed=("namespace",))
     attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
     non_resource = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
-    namespace = trees.text(attributes, "namespace") if attributes is not None else ""
+    namespace = trees.text_at(attributes, "namespace") if attributes is not None else ""
     if attributes is not None and namespace != trees.namespace_of(review):
         yield checks.invalid(
             f"{_RESOURCE_ATTRIBUTES}.namespace", namespace, "must match metadata.namespace"
@@ -52,7 +52,7 @@ def validate_local(review: Json) -> Causes:
 
 def _validate_subject_spec(review: Json) -> Causes:
     yield from _validate_attributes(review)
-    if not trees.text(review, "spec.user") and not trees.items(review, "spec.groups"):
+    if not trees.text_at(review, "spec.user") and not trees.list_at(review, "spec.groups"):
         yield checks.invalid("spec.user", "", "at least one of user or group must be specified")
     yield from _validate_selectors(review)
 
@@ -75,8 +75,8 @@ def _validate_selectors(review: Json) -> Causes:
         selector = trees.at(review, field)
         if selector is None:
             continue
-        raw = trees.text(selector, "rawSelector")
-        requirements = trees.items(selector, "requirements")
+        raw = trees.text_at(selector, "rawSelector")
+        requirements = trees.list_at(selector, "requirements")
         if raw and requirements:
             detail = "may not specified at the same time as requirements"
             yield checks.invalid(f"{field}.rawSelector", raw, detail)

@@ -86,11 +86,11 @@ def _objects_in_response(request_review: Json, response_review: Json, subject: s
     uid = response.get("uid") or ""
     if is_strict and uid != request_uid:
         raise failed(subject, f'expected response.uid="{request_uid}", got "{uid}"')
-    result = trees.members(response, "result")
+    result = trees.dict_at(response, "result")
     if result.get("status") != "Success":
         fallback = f"response.result.status was '{result.get('status') or ''}', not 'Success'"
         raise failed(subject, result.get("message") or fallback)
-    return trees.items(response, "convertedObjects")
+    return trees.list_at(response, "convertedObjects")
 
 
 def _validate_and_restore(
@@ -100,13 +100,13 @@ def _validate_and_restore(
     item = f"{'converted ' if is_list else ''}object at index {index}"
     if not isinstance(converted_object, dict):
         return f"{item}: Object 'Kind' is missing in '{golang.text(converted_object)}'"
-    if (version := trees.text(converted_object, "apiVersion")) != desired:
+    if (version := trees.text_at(converted_object, "apiVersion")) != desired:
         return f"{item}: invalid groupVersion (expected {desired}, received {version})"
-    if (kind := trees.text(converted_object, "kind")) != original_object["kind"]:
+    if (kind := trees.text_at(converted_object, "kind")) != original_object["kind"]:
         return f"{item}: invalid kind (expected {original_object['kind']}, received {kind})"
     for name in ("name", "namespace", "UID"):
-        old = trees.text(original_object, f"metadata.{name.lower()}")
-        new = trees.text(converted_object, f"metadata.{name.lower()}")
+        old = trees.text_at(original_object, f"metadata.{name.lower()}")
+        new = trees.text_at(converted_object, f"metadata.{name.lower()}")
         if old != new:
             where = item if is_list else "object"
             return f"{where}: must have the same {name}: {old} != {new}"

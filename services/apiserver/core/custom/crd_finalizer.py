@@ -52,7 +52,7 @@ def with_terminating(status: Mapping[str, object], condition: ConditionText, now
     """Return a CRD's status with the Terminating condition set."""
     state, reason, message = condition
     updated = conditions.put(
-        trees.items(status, "conditions"),
+        trees.list_at(status, "conditions"),
         "Terminating",
         state,
         now=now,

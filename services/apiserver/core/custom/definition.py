@@ -167,7 +167,7 @@ class Definition:
         """Return a version's schema, parsed afresh from the stored bytes."""
         for version_spec in self.tree()["spec"]["versions"]:
             if version_spec["name"] == version:
-                return trees.members(version_spec, "schema.openAPIV3Schema")
+                return trees.dict_at(version_spec, "schema.openAPIV3Schema")
         raise KeyError(version)
 
     def tree(self) -> Json:

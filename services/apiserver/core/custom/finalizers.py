@@ -18,9 +18,9 @@ _CLASH: Final = "to avoid accidental conflicts with other finalizer writers"
 
 def warnings(new: Json, old: Json | None = None) -> list[str]:
     """Return warnings for the finalizers that a write adds."""
-    old_finalizers = trees.items(old, _FIELD)
+    old_finalizers = trees.list_at(old, _FIELD)
     messages = []
-    for name in sorted(set(trees.items(new, _FIELD)).difference(old_finalizers)):
+    for name in sorted(set(trees.list_at(new, _FIELD)).difference(old_finalizers)):
         syntax_errors = names.qualified_name(name)
         messages += [f'{_FIELD}: "{name}": {error}' for error in syntax_errors]
         if "/" not in name and name not in STANDARD_FINALIZERS:

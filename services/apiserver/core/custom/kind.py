@@ -117,7 +117,7 @@ def from_storage(obj: Json, served: CustomResource) -> Json:
     """
     versions = served.definition.objects
     # An object that was written before the CRD last changed may not conform to its schema.
-    if int(trees.text(obj, "metadata.resourceVersion") or 0) <= served.definition.changed_at:
+    if int(trees.text_at(obj, "metadata.resourceVersion") or 0) <= served.definition.changed_at:
         versions.prune_and_default(obj)
     return versions.converted(obj, served.resource.api_version)
 

@@ -82,13 +82,13 @@ def is_settled(definition: Definition) -> bool:
 
 def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
     """Compute a CRD's status. `used` is what `NamesInUse.of` returns for its group."""
-    requested = trees.members(crd, "spec.names")
-    status = dict(trees.members(crd, "status"))
-    current = trees.members(status, "acceptedNames")
+    requested = trees.dict_at(crd, "spec.names")
+    status = dict(trees.dict_at(crd, "status"))
+    current = trees.dict_at(status, "acceptedNames")
     used_resources, used_kinds = used
     accepted, conflict = _accept_names(requested, current, used_resources, used_kinds)
     status["acceptedNames"] = accepted
-    crd_conditions: list[Json] = trees.items(status, "conditions")
+    crd_conditions: list[Json] = trees.list_at(status, "conditions")
     reason, message = conflict or ("NoConflicts", "no conflicts found")
     names_accepted = "False" if conflict else "True"
     crd_conditions = conditions.put(
@@ -108,7 +108,7 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
         crd_conditions = conditions.put(
             crd_conditions, "Established", condition_status, now=now, reason=reason, message=message
         )
-    if approval.is_protected(trees.text(crd, "spec.group")):
+    if approval.is_protected(trees.text_at(crd, "spec.group")):
         condition_status, reason, message = approval.approval_condition(trees.annotations_of(crd))
         crd_conditions = conditions.put(
             crd_conditions,
@@ -124,7 +124,7 @@ def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: 
 
 def bundle_fault(crd: Json) -> str:
     """Return the error in the CA bundle of a CRD's conversion webhook, or "" if there is none."""
-    return chain_fault(base64.b64decode(trees.text(crd, BUNDLE)))
+    return chain_fault(base64.b64decode(trees.text_at(crd, BUNDLE)))
 
 
 def _accept_names(
@@ -146,8 +146,8 @@ def _accept_names(
 
     accept("plural", used_resources, "PluralConflict")
     accept("singular", used_resources, "SingularConflict")
-    short_names = trees.items(requested, "shortNames")
-    added = [name for name in short_names if name not in trees.items(current, "shortNames")]
+    short_names = trees.list_at(requested, "shortNames")
+    added = [name for name in short_names if name not in trees.list_at(current, "shortNames")]
     messages = [_in_use_message(name) for name in added if name in used_resources]
     if messages:
         conflicts.append(("ShortNamesConflict", checks.aggregate(messages)))
@@ -155,7 +155,7 @@ def _accept_names(
         accepted["shortNames"] = short_names
     accept("kind", used_kinds, "KindConflict")
     accept("listKind", used_kinds, "ListKindConflict")
-    accepted["categories"] = trees.items(requested, "categories")
+    accepted["categories"] = trees.list_at(requested, "categories")
     last_conflict = conflicts[-1] if conflicts else None
     return {key: value for key, value in accepted.items() if value}, last_conflict
 

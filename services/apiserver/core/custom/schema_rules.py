@@ -172,7 +172,7 @@ def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json
             reason = "inside additionalProperties applying to object metadata"
             child_context = replace(nested_context, no_defaults_reason=reason)
         yield "additionalProperties", tree["additionalProperties"], child_context
-    for name, child in trees.members(tree, "properties").items():
+    for name, child in trees.dict_at(tree, "properties").items():
         child_context = nested_context
         if name in _IDENTITY and (context.is_root or tree.get(_EMBEDDED)):
             reason = (
@@ -183,7 +183,7 @@ def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json
     for subpath, child in junctors(tree):  # allOf, anyOf, oneOf and not
         yield subpath, child, nested_context
     for key in ("definitions", "dependencies"):
-        for name, child in trees.members(tree, key).items():
+        for name, child in trees.dict_at(tree, key).items():
             if isinstance(child, dict):
                 yield f"{key}[{name}]", child, nested_context
     if isinstance(tree.get("items"), dict):
@@ -228,7 +228,7 @@ def _validate_map_type(field: str, tree: Json) -> Causes:
 
 def _validate_list_type(field: str, tree: Json) -> Causes:
     list_type = tree.get(_LIST_TYPE)
-    map_keys = trees.items(tree, _LIST_KEYS)
+    map_keys = trees.list_at(tree, _LIST_KEYS)
     item_schema = tree.get("items")
     yield from _require_type(field, tree, "array", _LIST_TYPE)
     if list_type == "set" and tree.get("type") == "array" and isinstance(item_schema, dict):
@@ -270,7 +270,7 @@ def _validate_map_list(field: str, map_keys: list[Any], item_schema: Any) -> Cau
         yield checks.invalid(f"{field}.items.type", type_, detail)
         return
     for index, key in enumerate(map_keys):
-        key_schema = trees.members(item_schema, "properties").get(key)
+        key_schema = trees.dict_at(item_schema, "properties").get(key)
         if key_schema is None:
             detail = "entries must all be names of item properties"
             yield checks.invalid(f"{field}.{_LIST_KEYS}", map_keys, detail)
@@ -291,12 +291,12 @@ def _forbid_nullable(field: str, list_type: str, map_keys: list[Any], item_schem
     if list_type != "map":
         return
     for key in map_keys:
-        key_schema = trees.members(item_schema, "properties").get(key)
+        key_schema = trees.dict_at(item_schema, "properties").get(key)
         subpath = f"items.properties[{key}]"
         if key_schema is None:
             continue
         reason = f"this property is in {_LIST_KEYS}, so it"
-        if key not in trees.items(item_schema, "required") and key_schema.get("default") is None:
+        if key not in trees.list_at(item_schema, "required") and key_schema.get("default") is None:
             detail = f"{reason} must have a default or be a required property"
             yield checks.required(f"{field}.{subpath}.default", detail)
         if key_schema.get("nullable"):

@@ -73,7 +73,7 @@ class CustomStrategy(Strategy):
                 new["status"] = old["status"]
         before = trees.without(old, "metadata")
         after = trees.without(new, "metadata")
-        generation = trees.count(old, "metadata.generation")
+        generation = trees.int_at(old, "metadata.generation")
         if not equal(before, after):
             generation += 1
         trees.ensure(new, "metadata")["generation"] = generation

@@ -77,7 +77,7 @@ def _validate_invariants(field: str, schema: Json, level: _Level) -> Causes:
         yield checks.required(f"{field}.items", "must be specified")
     if isinstance(items, dict):
         yield from _validate_invariants(f"{field}.items", items, _Level.ITEM)
-    for name, child in trees.members(schema, "properties").items():
+    for name, child in trees.dict_at(schema, "properties").items():
         yield from _validate_invariants(f"{field}.properties[{name}]", child, _Level.FIELD)
     additional = schema.get("additionalProperties")
     if additional is not None and level is _Level.ROOT:
@@ -119,7 +119,7 @@ def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
 
     At the root, the schema of metadata may constrain only name and generateName.
     """
-    properties = trees.members(schema, "properties")
+    properties = trees.dict_at(schema, "properties")
     for name, expected in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
         property_schema = properties.get(name)
         if property_schema is not None and property_schema.get("type") != expected:
@@ -145,12 +145,12 @@ def _validate_junctors(field: str, schema: Json) -> Causes:
     There is one exception: `anyOf: [{type: integer}, {type: string}]` may name types, either
     directly in the schema or in the first item of its `allOf`.
     """
-    all_of = trees.items(schema, "allOf")
+    all_of = trees.list_at(schema, "allOf")
     for path, nested in junctors(schema):
         if path.startswith("anyOf") and schema.get("anyOf") == _INT_OR_STRING_TYPES:
             continue
         is_int_or_string = (
-            path == "allOf[0]" and trees.items(all_of[0], "anyOf") == _INT_OR_STRING_TYPES
+            path == "allOf[0]" and trees.list_at(all_of[0], "anyOf") == _INT_OR_STRING_TYPES
         )
         yield from _validate_in_junctor(
             f"{field}.{path}", nested, allows_int_or_string=is_int_or_string
@@ -175,7 +175,7 @@ def _validate_in_junctor(field: str, schema: Json, *, allows_int_or_string: bool
     yield from _validate_pattern(field, schema)
     if isinstance(schema.get("items"), dict):
         yield from _validate_in_junctor(f"{field}.items", schema["items"])
-    properties = trees.members(schema, "properties")
+    properties = trees.dict_at(schema, "properties")
     for name, child in properties.items():
         yield from _validate_in_junctor(f"{field}.properties[{name}]", child)
     for key, detail in _FORBIDDEN_IN_JUNCTORS.items():
@@ -206,8 +206,8 @@ def _require_declared(outside_field: str, outside: Any, inside_field: str, insid
         yield from _require_declared(
             f"{outside_field}.items", outside.get("items"), f"{inside_field}.items", inside["items"]
         )
-    properties = trees.members(outside, "properties")
-    for name, subschema in trees.members(inside, "properties").items():
+    properties = trees.dict_at(outside, "properties")
+    for name, subschema in trees.dict_at(inside, "properties").items():
         segment = f"properties[{name}]"
         yield from _require_declared(
             f"{outside_field}.{segment}",

@@ -26,7 +26,7 @@ def drop_field(field: str) -> Edit:
 
 
 def _drop_pod_generation(pod: Json) -> Json:
-    metadata = trees.members(pod, "metadata")
+    metadata = trees.dict_at(pod, "metadata")
     return {"metadata": trees.without(metadata, "generation")} if "generation" in metadata else {}
 
 
@@ -40,13 +40,13 @@ def _reset_proc_mount(security_context: Json) -> Json:
 
 def _drop_lone_stop_signal(container: Json) -> Json:
     """Remove a container's lifecycle if it has nothing but a stopSignal."""
-    is_alone = trees.members(container, "lifecycle").keys() == {"stopSignal"}
+    is_alone = trees.dict_at(container, "lifecycle").keys() == {"stopSignal"}
     return {"lifecycle": None} if is_alone else {}
 
 
 def _drop_foreign_data_source(spec: Json) -> Json:
     """Remove a PVC's dataSourceRef if it names a namespace."""
-    return {"dataSourceRef": None} if trees.text(spec, "dataSourceRef.namespace") else {}
+    return {"dataSourceRef": None} if trees.text_at(spec, "dataSourceRef.namespace") else {}
 
 
 def _drop_restart_policies(spec: Json) -> Json:
@@ -54,7 +54,7 @@ def _drop_restart_policies(spec: Json) -> Json:
     changes = {}
     # A sidecar is an init container with `Always`. A regular container may have no policy.
     for list_name, allowed_policy in (("initContainers", "Always"), ("containers", None)):
-        containers = trees.items(spec, list_name)
+        containers = trees.list_at(spec, list_name)
         edited = []
         for container in containers:
             is_allowed = container.get("restartPolicy") == allowed_policy
@@ -66,13 +66,13 @@ def _drop_restart_policies(spec: Json) -> Json:
 
 def _drop_image_volumes(spec: Json) -> Json:
     """Remove image volumes, and their mounts."""
-    volumes = trees.items(spec, "volumes")
+    volumes = trees.list_at(spec, "volumes")
     image_volume_names = {volume.get("name") for volume in volumes if "image" in volume}
     if not image_volume_names:
         return {}
 
     def without_image_mounts(container: Json) -> Json:
-        mounts = trees.items(container, "volumeMounts")
+        mounts = trees.list_at(container, "volumeMounts")
         other_mounts = [mount for mount in mounts if mount.get("name") not in image_volume_names]
         edited = trees.without(container, "volumeMounts")
         if other_mounts:

@@ -18,7 +18,7 @@ from .. import trees
 
 def revised(document: Json, release: Release) -> Json:
     """Return a new v2 or v3 document as a release publishes it; its schemas change in place."""
-    schemas = document.get("definitions") or trees.members(document, "components.schemas")
+    schemas = document.get("definitions") or trees.dict_at(document, "components.schemas")
 
     def find(entry: str) -> tuple[Json, str]:
         """Return the schema and the field name for an entry such as `core.v1.PodSpec.resources`."""
@@ -35,7 +35,7 @@ def revised(document: Json, release: Release) -> Json:
     for entry in release.without("values"):  # each is TYPE.FIELD=VALUE
         name, _, value = entry.partition("=")
         schema, field = find(name)
-        member = trees.members(schema, f"properties.{field}")
+        member = trees.dict_at(schema, f"properties.{field}")
         values = member.get("items", member)  # a list has its enum on the items
         values["enum"] = [choice for choice in values.get("enum", ()) if choice != value]
     return {**document, "info": {**document["info"], "version": release.git_version}}

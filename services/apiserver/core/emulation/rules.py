@@ -4,7 +4,7 @@
 `writes.py` runs those that apply to the emulated release, in addition to the regular validation.
 
 A rule yields `Causes`, which are field errors. The `trees` functions read a dotted path in JSON;
-`trees.count` returns the integer there, and `trees.indexed` each list item with its path.
+`trees.int_at` returns the integer there, and `trees.indexed` each list item with its path.
 
 Source: Kubernetes pkg/apis/*/validation, as of the releases that had each rule.
 """
@@ -38,7 +38,7 @@ def _validate_variable_names(spec: Json, path: str) -> Causes:
 
 
 def _forbid_zero_sleep(spec: Json, path: str) -> Causes:
-    grace_s = trees.count(spec, "terminationGracePeriodSeconds")
+    grace_s = trees.int_at(spec, "terminationGracePeriodSeconds")
     detail = (
         f"must be greater than 0 and less than terminationGracePeriodSeconds ({grace_s})."
         " Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep."
@@ -76,9 +76,9 @@ def _forbid_restart_all_containers(spec: Json, path: str) -> Causes:
 
 
 def _validate_spread_label_keys(constraint: Json, path: str) -> Causes:
-    expressions = trees.items(constraint, "labelSelector.matchExpressions")
+    expressions = trees.list_at(constraint, "labelSelector.matchExpressions")
     selected_keys = {expression.get("key") for expression in expressions}
-    selected_keys.update(trees.members(constraint, "labelSelector.matchLabels"))
+    selected_keys.update(trees.dict_at(constraint, "labelSelector.matchLabels"))
     for field, key in trees.indexed(constraint, "matchLabelKeys", f"{path}."):
         if key in selected_keys:
             yield checks.invalid(field, key, "exists in both matchLabelKeys and labelSelector")
@@ -88,7 +88,7 @@ def _dns1035_rule(key: str) -> Rule:
     """Return the rule that the name at `key` is an RFC 1035 label, which starts with a letter."""
 
     def rule(part: Json, path: str) -> Causes:
-        if name := trees.text(part, key):
+        if name := trees.text_at(part, key):
             yield from checks.named(f"{path}.{key}".lstrip("."), name, names.dns1035_label)
 
     return rule
@@ -105,18 +105,19 @@ def _require_match_attribute(constraint: Json, path: str) -> Causes:
 
 
 def _validate_quota_scopes(spec: Json, path: str) -> Causes:
-    if _NEWER_QUOTA_SCOPE in trees.items(spec, "scopes"):
+    if _NEWER_QUOTA_SCOPE in trees.list_at(spec, "scopes"):
         yield checks.invalid(f"{path}.scopes", spec["scopes"], "unsupported scope")
     field = "scopeSelector.matchExpressions"
     if any(
-        expression.get("scopeName") == _NEWER_QUOTA_SCOPE for expression in trees.items(spec, field)
+        expression.get("scopeName") == _NEWER_QUOTA_SCOPE
+        for expression in trees.list_at(spec, field)
     ):
         yield checks.invalid(f"{path}.{field}.scopeName", _NEWER_QUOTA_SCOPE, "unsupported scope")
 
 
 def _pair_by_name(new: Json, old: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
     """Yield the path and both versions of the list items that keep their name."""
-    old_by_name = {item.get("name"): item for item in trees.items(old, path)}
+    old_by_name = {item.get("name"): item for item in trees.list_at(old, path)}
     for field, item in trees.indexed(new, path):
         if item.get("name") in old_by_name:
             yield field, item, old_by_name[item.get("name")]
@@ -140,27 +141,27 @@ def _forbid_allocatable_change(new: Json, old: Json) -> Causes:
 
 def _forbid_smaller_storage_request(new: Json, old: Json) -> Causes:
     field = "spec.resources.requests.storage"
-    after = quantity.parse(trees.text(new, field) or "0")
-    before = quantity.parse(trees.text(old, field) or "0")
+    after = quantity.parse(trees.text_at(new, field) or "0")
+    before = quantity.parse(trees.text_at(old, field) or "0")
     if after < before:
         yield checks.forbidden(field, "field can not be less than previous value")
 
 
 def _forbid_job_resources_change(new: Json, old: Json) -> Causes:
     """Allow only the scheduling directives of a Job's template to change, not its resources."""
-    after = trees.members(new, "spec.template")
-    before = trees.members(old, "spec.template")
+    after = trees.dict_at(new, "spec.template")
+    before = trees.dict_at(old, "spec.template")
     if without_scheduling(after) != without_scheduling(before):
         yield checks.invalid("spec.template", after, checks.IMMUTABLE)
 
 
 def _validate_started_job_template(new: Json, old: Json) -> Causes:
     """Forbid any change of a Job's template, unless it is suspended and has never started."""
-    if trees.text(old, "status.startTime") or not trees.at(old, "spec.suspend"):
-        after = trees.members(new, "spec.template")
-        before = trees.members(old, "spec.template")
+    if trees.text_at(old, "status.startTime") or not trees.at(old, "spec.suspend"):
+        after = trees.dict_at(new, "spec.template")
+        before = trees.dict_at(old, "spec.template")
         yield from checks.immutable("spec.template", after, before)
-    elif trees.count(old, "status.active"):
+    elif trees.int_at(old, "status.active"):
         yield from _forbid_job_resources_change(new, old)
 
 
@@ -168,9 +169,9 @@ def _forbid_memory_limit_decrease(new: Json, old: Json) -> Causes:
     restart_policy = {"resourceName": "memory", "restartPolicy": "RestartContainer"}
     for key in ("initContainers", "containers"):
         for item_path, after, before in _pair_by_name(new, old, f"spec.{key}"):
-            limit = trees.text(after, "resources.limits.memory")
-            previous = trees.text(before, "resources.limits.memory")
-            if not limit or restart_policy in trees.items(after, "resizePolicy"):
+            limit = trees.text_at(after, "resources.limits.memory")
+            previous = trees.text_at(before, "resources.limits.memory")
+            if not limit or restart_policy in trees.list_at(after, "resizePolicy"):
                 continue
             if not previous or quantity.parse(limit) < quantity.parse(previous):
                 verb = "decreased" if previous else "added"

@@ -240,14 +240,14 @@ def reconciled(current: Json, default: Json) -> Json | None:
     A suggested object that a user has edited is left alone, unless its autoupdate annotation is
     true.
     """
-    metadata = trees.members(current, "metadata")
+    metadata = trees.dict_at(current, "metadata")
     annotation = trees.annotations_of(current).get(AUTO_UPDATE, "")
     if trees.name_of(default) in MANDATORY:
         auto_updates = True
     elif annotation in ("true", "false"):
         auto_updates = annotation == "true"
     else:
-        auto_updates = trees.count(metadata, "generation") <= 1  # the spec was never edited
+        auto_updates = trees.int_at(metadata, "generation") <= 1  # the spec was never edited
     new_annotation = "true" if auto_updates else "false"
     # Users may change `spec.exempt` of the exempt priority level, so it is not compared.
     required_spec = trees.without(default["spec"], "exempt")

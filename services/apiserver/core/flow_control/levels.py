@@ -52,24 +52,24 @@ class Level(Generic[T]):
     def __init__(self, tree: Json, seats: int) -> None:
         """Build a level from its object. `seats` is its nominal concurrency limit."""
         self.name = trees.name_of(tree)
-        self.uid = trees.text(tree, "metadata.uid")
-        self.is_exempt = trees.text(tree, "spec.type") == "Exempt"
-        spec = trees.members(tree, "spec.exempt" if self.is_exempt else "spec.limited")
+        self.uid = trees.text_at(tree, "metadata.uid")
+        self.is_exempt = trees.text_at(tree, "spec.type") == "Exempt"
+        spec = trees.dict_at(tree, "spec.exempt" if self.is_exempt else "spec.limited")
         self.seats = seats
-        self.lendable = round(seats * trees.count(spec, "lendablePercent") / 100)
+        self.lendable = round(seats * trees.int_at(spec, "lendablePercent") / 100)
         borrowing_percent = spec.get("borrowingLimitPercent")
         self.borrowed_max = (
             math.inf if borrowing_percent is None else round(seats * borrowing_percent / 100)
         )
-        queuing = trees.members(spec, "limitResponse.queuing")
-        self.hand = trees.count(queuing, "handSize")
+        queuing = trees.dict_at(spec, "limitResponse.queuing")
+        self.hand = trees.int_at(queuing, "handSize")
         """The number of queues in a flow's hand; 0 if the level has no queues."""
         self.width_max = WIDTH_MAX
         """The most seats that one request takes; more would let one flow starve the others."""
         if self.hand:
             self.width_max = min(WIDTH_MAX, math.ceil(seats * WIDTH_SHARE), seats // self.hand)
-        self.length_max = trees.count(queuing, "queueLengthLimit")
-        self.queues: list[_Queue[T]] = [_Queue([]) for _ in range(trees.count(queuing, "queues"))]
+        self.length_max = trees.int_at(queuing, "queueLengthLimit")
+        self.queues: list[_Queue[T]] = [_Queue([]) for _ in range(trees.int_at(queuing, "queues"))]
         self.used = 0
         """Seats in use."""
         self.waiting = 0
@@ -174,8 +174,8 @@ def can_dispatch(level: Level[T], width: int, others: Iterable[Level[T]]) -> boo
 
 
 def _shares(tree: Json) -> int:
-    spec = trees.members(tree, "spec")
-    if trees.text(spec, "type") == "Exempt":
-        return trees.count(spec, "exempt.nominalConcurrencyShares")
+    spec = trees.dict_at(tree, "spec")
+    if trees.text_at(spec, "type") == "Exempt":
+        return trees.int_at(spec, "exempt.nominalConcurrencyShares")
     shares = trees.at(spec, "limited.nominalConcurrencyShares")
     return shares if isinstance(shares, int) else SHARES_DEFAULT

@@ -68,11 +68,11 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
     flow_schemas = [
         Schema(
             name=trees.name_of(obj),
-            uid=trees.text(obj, "metadata.uid"),
-            precedence=trees.count(obj, "spec.matchingPrecedence"),
-            level=trees.text(obj, "spec.priorityLevelConfiguration.name"),
-            distinguisher=trees.text(obj, "spec.distinguisherMethod.type"),
-            rules=[_rule_of(rule) for rule in trees.items(obj, "spec.rules")],
+            uid=trees.text_at(obj, "metadata.uid"),
+            precedence=trees.int_at(obj, "spec.matchingPrecedence"),
+            level=trees.text_at(obj, "spec.priorityLevelConfiguration.name"),
+            distinguisher=trees.text_at(obj, "spec.distinguisherMethod.type"),
+            rules=[_rule_of(rule) for rule in trees.list_at(obj, "spec.rules")],
         )
         for obj in objects
     ]
@@ -83,16 +83,16 @@ def _rule_of(rule: Json) -> Rule:
     users = set()
     groups = set()
     prefixes = []
-    for subject in trees.items(rule, "subjects"):
+    for subject in trees.list_at(rule, "subjects"):
         match subject.get("kind"):
             case "User":
-                users.add(trees.text(subject, "user.name"))
+                users.add(trees.text_at(subject, "user.name"))
             case "Group":
-                groups.add(trees.text(subject, "group.name"))
+                groups.add(trees.text_at(subject, "group.name"))
             case _:
-                account = trees.members(subject, "serviceAccount")
-                namespace = trees.text(account, "namespace")
-                name = trees.text(account, "name")
+                account = trees.dict_at(subject, "serviceAccount")
+                namespace = trees.text_at(account, "namespace")
+                name = trees.text_at(account, "name")
                 if name == ALL:
                     prefixes.append(service_accounts.user_of(namespace, ""))
                 else:
@@ -109,13 +109,13 @@ def _rule_covers(rule: Json, access: Access) -> bool:
         return any(
             _includes(url_rule, "verbs", access.verb)
             and any(
-                _url_matches(access.path, url) for url in trees.items(url_rule, "nonResourceURLs")
+                _url_matches(access.path, url) for url in trees.list_at(url_rule, "nonResourceURLs")
             )
-            for url_rule in trees.items(rule, "nonResourceRules")
+            for url_rule in trees.list_at(rule, "nonResourceRules")
         )
     subresource = access.subresource
     full_name = f"{access.resource}/{subresource}" if subresource else access.resource
-    for resource_rule in trees.items(rule, "resourceRules"):
+    for resource_rule in trees.list_at(rule, "resourceRules"):
         matches_request = (
             _includes(resource_rule, "verbs", access.verb)
             and _includes(resource_rule, "resources", full_name)
@@ -132,7 +132,7 @@ def _rule_covers(rule: Json, access: Access) -> bool:
 
 
 def _includes(rule: Json, key: str, value: str) -> bool:
-    rule_values = trees.items(rule, key)
+    rule_values = trees.list_at(rule, key)
     return value in rule_values or rule_values == [ALL]
 
 

@@ -23,7 +23,7 @@ def complete(pod: Json, account: Json) -> None:
     """Add the ServiceAccount's token volume and imagePullSecrets to a new pod, in place."""
     spec = trees.ensure(pod, "spec")
     if _should_mount_token(spec, account):
-        _mount_token(spec, trees.text(account, "metadata.uid"))
+        _mount_token(spec, trees.text_at(account, "metadata.uid"))
     if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = [dict(secret) for secret in account["imagePullSecrets"]]
 

@@ -41,7 +41,7 @@ class ValidatingWebhookConfigurations(Strategy):
         for path, webhook in trees.indexed(obj, "webhooks"):
             yield from _validate_webhook(path, webhook, is_mutating=self.is_mutating)
             versions_path = f"{path}.admissionReviewVersions"
-            versions = trees.items(webhook, "admissionReviewVersions")
+            versions = trees.list_at(webhook, "admissionReviewVersions")
             if not versions:
                 supported = ", ".join(webhook_rules.REVIEW_VERSIONS)
                 yield checks.required(versions_path, f"must specify one of {supported}")
@@ -84,9 +84,9 @@ def _validate_webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
         policy = webhook.get("reinvocationPolicy")
         supported = admission_rules.REINVOCATION_POLICIES
         yield from checks.unset_or_one_of(f"{path}.reinvocationPolicy", policy, supported)
-    config = trees.members(webhook, "clientConfig")
+    config = trees.dict_at(webhook, "clientConfig")
     yield from webhook_rules.client_config(f"{path}.clientConfig", config)
-    match_conditions = trees.items(webhook, "matchConditions")
+    match_conditions = trees.list_at(webhook, "matchConditions")
     yield from admission_rules.conditions(f"{path}.matchConditions", match_conditions)
 
 

@@ -60,10 +60,10 @@ class ValidatingPolicies(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, validations and audit annotations."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         compiler = _new_compiler(spec, has_variables=bool(spec.get("variables")))
         yield from _validate_common_policy_fields(obj, compiler)
-        audit_annotations = trees.items(spec, "auditAnnotations")
+        audit_annotations = trees.list_at(spec, "auditAnnotations")
         if not spec.get("validations") and not audit_annotations:
             detail = "validations or auditAnnotations must contain at least one item"
             yield checks.required("spec.validations", detail)
@@ -89,7 +89,7 @@ class ValidatingPolicies(Strategy):
             for key in ("warning", "fieldRef"):
                 if not (warning.get(key) or "").strip():
                     yield checks.required(f"{path}.{key}")
-        conditions = trees.items(new, "status.conditions")
+        conditions = trees.list_at(new, "status.conditions")
         yield from condition_rules.conditions("status.conditions", conditions)
 
 
@@ -109,13 +109,13 @@ class MutatingPolicies(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, mutations and reinvocation policy."""
-        compiler = _new_compiler(trees.members(obj, "spec"), has_variables=True)
+        compiler = _new_compiler(trees.dict_at(obj, "spec"), has_variables=True)
         yield from _validate_common_policy_fields(obj, compiler, is_mutating=True)
-        if not trees.items(obj, "spec.mutations"):
+        if not trees.list_at(obj, "spec.mutations"):
             yield checks.required("spec.mutations", "mutations must contain at least one item")
         for path, mutation in trees.indexed(obj, "spec.mutations"):
             yield from _validate_mutation(path, mutation, compiler)
-        policy = trees.text(obj, "spec.reinvocationPolicy")
+        policy = trees.text_at(obj, "spec.reinvocationPolicy")
         supported = admission_rules.REINVOCATION_POLICIES
         yield from checks.required_one_of("spec.reinvocationPolicy", policy, supported)
 
@@ -151,7 +151,7 @@ class MutatingBindings(_Bindings):
         """Validate the policy name, paramRef and matchResources."""
         yield from _validate_common_binding_fields(obj)
         yield from _require_mutable_operations(
-            "spec.matchResources", trees.members(obj, "spec.matchResources")
+            "spec.matchResources", trees.dict_at(obj, "spec.matchResources")
         )
 
 
@@ -162,7 +162,7 @@ class ValidatingBindings(_Bindings):
         """Validate the policy name, paramRef, matchResources and validationActions."""
         yield from _validate_common_binding_fields(obj)
         field = "spec.validationActions"
-        actions = trees.items(obj, "spec.validationActions")
+        actions = trees.list_at(obj, "spec.validationActions")
         for index, action in enumerate(actions):
             if action not in _VALIDATION_ACTIONS:
                 yield checks.not_supported(f"{field}[{index}]", action, _VALIDATION_ACTIONS)
@@ -190,7 +190,7 @@ def _validate_common_policy_fields(
     obj: Json, compiler: "Compiler", *, is_mutating: bool = False
 ) -> Causes:
     """Validate the fields that both kinds of policy have; define its variables in `compiler`."""
-    spec = trees.members(obj, "spec")
+    spec = trees.dict_at(obj, "spec")
     failure_policies = admission_rules.FAILURE_POLICIES
     yield from checks.unset_or_one_of(
         "spec.failurePolicy", spec.get("failurePolicy"), failure_policies
@@ -207,7 +207,7 @@ def _validate_common_policy_fields(
             yield checks.required(f"{field}.resourceRules")
         if is_mutating:
             yield from _require_mutable_operations(field, constraints)
-    conditions = trees.items(spec, "matchConditions")
+    conditions = trees.list_at(spec, "matchConditions")
     has_params = spec.get("paramKind") is not None
     yield from admission_rules.conditions("spec.matchConditions", conditions, params=has_params)
     yield from _validate_and_define_variables(spec, compiler)
@@ -255,8 +255,8 @@ def _validate_param_kind(path: str, param_kind: Json) -> Causes:
 
 def _require_mutable_operations(path: str, match_resources: Json) -> Causes:
     """Reject the DELETE operation, which cannot be mutated."""
-    for rule in trees.items(match_resources, "resourceRules"):
-        for operation in trees.items(rule, "operations"):
+    for rule in trees.list_at(match_resources, "resourceRules"):
+        for operation in trees.list_at(rule, "operations"):
             if operation not in _MUTABLE_OPERATIONS:
                 field = f"{path}.resourceRules.operations"
                 yield checks.not_supported(field, operation, _MUTABLE_OPERATIONS)
@@ -332,7 +332,7 @@ def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Cause
 
 
 def _validate_common_binding_fields(obj: Json) -> Causes:
-    policy_name = trees.text(obj, "spec.policyName")
+    policy_name = trees.text_at(obj, "spec.policyName")
     param_ref = trees.at(obj, "spec.paramRef")
     yield from checks.required_name("spec.policyName", policy_name, names.dns1123_subdomain)
     if param_ref is not None:

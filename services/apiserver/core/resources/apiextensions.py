@@ -34,7 +34,7 @@ _STORED_VERSION_MISSING_DETAIL: Final = (
 def _versions_cell(obj: Json) -> str:
     texts = [
         version["name"] + ("(storage)" if version.get("storage") else "")
-        for version in trees.items(obj, "spec.versions")
+        for version in trees.list_at(obj, "spec.versions")
         if version.get("served")
     ]
     return ",".join(sorted(texts))
@@ -59,13 +59,13 @@ class CustomResourceDefinitions(Strategy):
         cols.at("Kind", "spec.names.kind", wide=True),
         cols.computed(
             "ShortNames",
-            lambda obj: ",".join(trees.items(obj, "spec.names.shortNames")),
+            lambda obj: ",".join(trees.list_at(obj, "spec.names.shortNames")),
             "Short names.",
             wide=True,
         ),
         cols.computed(
             "Established",
-            lambda obj: conditions.is_true(trees.items(obj, "status.conditions"), "Established"),
+            lambda obj: conditions.is_true(trees.list_at(obj, "status.conditions"), "Established"),
             "Whether the resource is served.",
             type="boolean",
             wide=True,
@@ -80,7 +80,7 @@ class CustomResourceDefinitions(Strategy):
             crd_names.setdefault("listKind", f"{kind}List")
         if trees.at(obj, "spec.conversion.webhook") == {}:
             del obj["spec"]["conversion"]["webhook"]
-        if not trees.items(obj, "status.storedVersions") and (
+        if not trees.list_at(obj, "status.storedVersions") and (
             storage_versions := _versions_marked_storage(obj)
         ):
             trees.ensure(obj, "status")["storedVersions"] = storage_versions[:1]
@@ -96,9 +96,9 @@ class CustomResourceDefinitions(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Add the storage version to status.storedVersions."""
         super().prepare_for_update(new, old, ctx)
-        if ctx.subresource != "status" or not trees.items(new, "status.storedVersions"):
+        if ctx.subresource != "status" or not trees.list_at(new, "status.storedVersions"):
             status = trees.ensure(new, "status")
-            stored_versions = trees.items(status, "storedVersions")
+            stored_versions = trees.list_at(status, "storedVersions")
             added = [
                 name for name in _versions_marked_storage(new)[:1] if name not in stored_versions
             ]
@@ -112,26 +112,26 @@ class CustomResourceDefinitions(Strategy):
             metadata["finalizers"] = [*finalizers, FINALIZER]
         now = timestamps.parse(metadata["deletionTimestamp"])
         obj["status"] = crd_finalizer.with_terminating(
-            trees.members(obj, "status"), crd_finalizer.PENDING, now
+            trees.dict_at(obj, "status"), crd_finalizer.PENDING, now
         )
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Require a new CRD's name to be `<plural>.<group>`; both parts are immutable."""
-        if trees.text(obj, "metadata.resourceVersion"):  # the CRD is not new
+        if trees.text_at(obj, "metadata.resourceVersion"):  # the CRD is not new
             return
-        expected = f"{trees.text(obj, 'spec.names.plural')}.{trees.text(obj, 'spec.group')}"
+        expected = f"{trees.text_at(obj, 'spec.names.plural')}.{trees.text_at(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
-            if (name := trees.text(obj, field)) and name != expected:
+            if (name := trees.text_at(obj, field)) and name != expected:
                 yield checks.invalid(field, name, 'must be spec.names.plural+"."+spec.group')
 
     def validate(self, obj: Json) -> Causes:
         """Validate the group, scope, versions, names and conversion."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from _validate_group(spec.get("group") or "")
         yield from checks.required_one_of(
             "spec.scope", spec.get("scope"), ("Cluster", "Namespaced")
         )
-        versions = trees.items(spec, "versions")
+        versions = trees.list_at(spec, "versions")
         hoisted = hoisted_fields(versions)
         if "schema" not in hoisted:
             for path, version in trees.indexed(spec, "versions", base="spec."):
@@ -157,7 +157,7 @@ class CustomResourceDefinitions(Strategy):
         if len(_versions_marked_storage(obj)) != 1:
             detail = "must have exactly one version marked as storage version"
             yield checks.invalid("spec.versions", versions, detail)
-        crd_names = trees.members(spec, "names")
+        crd_names = trees.dict_at(spec, "names")
         for key in ("plural", "singular", "kind", "listKind"):
             if not crd_names.get(key):
                 yield checks.required(f"spec.names.{key}")
@@ -172,7 +172,7 @@ class CustomResourceDefinitions(Strategy):
             has_status=any_has_status,
             bounds_names=self.bounds_names,
         )
-        yield from _validate_conversion("spec.conversion", trees.members(spec, "conversion"))
+        yield from _validate_conversion("spec.conversion", trees.dict_at(spec, "conversion"))
         if spec.get("preserveUnknownFields"):
             yield from _reject_preserve_unknown_fields(spec)
 
@@ -180,46 +180,46 @@ class CustomResourceDefinitions(Strategy):
         """Forbid `$schema`, and require the API approval annotation in Kubernetes' own groups."""
         yield from _validate_stored_versions(obj)
         yield from _forbid_schema_keyword(obj)
-        yield from approval.check(trees.text(obj, "spec.group"), trees.annotations_of(obj))
+        yield from approval.check(trees.text_at(obj, "spec.group"), trees.annotations_of(obj))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Group and plural are immutable; so are scope and kind once the CRD is Established."""
         if subresource == "status":
-            accepted = trees.members(new, "status.acceptedNames")
+            accepted = trees.dict_at(new, "status.acceptedNames")
             yield from _validate_names("status.acceptedNames", accepted)
             return
-        old_conditions = trees.items(old, "status.conditions")
+        old_conditions = trees.list_at(old, "status.conditions")
         is_established = conditions.is_true(old_conditions, "Established")
         immutable_paths = ["spec.group", "spec.names.plural"]
         if is_established:
             immutable_paths = ["spec.scope", "spec.names.kind", *immutable_paths]
         for path in immutable_paths:
-            yield from checks.immutable(path, trees.text(new, path), trees.text(old, path))
+            yield from checks.immutable(path, trees.text_at(new, path), trees.text_at(old, path))
         yield from _validate_stored_versions(new)
         # The next two rules require a valid CA bundle, and forbid `$schema`. Each applies only if
         # the stored CRD obeys it, so that the CRD stays writable.
         if is_established and not naming.bundle_fault(old):
             bundle_error = naming.bundle_fault(new)
-            if bundle_error and trees.text(new, "spec.conversion.strategy") == "Webhook":
+            if bundle_error and trees.text_at(new, "spec.conversion.strategy") == "Webhook":
                 field = "spec.conversion.webhookClientConfig.caBundle"
-                yield checks.invalid(field, trees.text(new, naming.BUNDLE), bundle_error)
+                yield checks.invalid(field, trees.text_at(new, naming.BUNDLE), bundle_error)
         if not any(_forbid_schema_keyword(old)):
             yield from _forbid_schema_keyword(new)
-        group = trees.text(new, "spec.group")
+        group = trees.text_at(new, "spec.group")
         yield from approval.check(group, trees.annotations_of(new), trees.annotations_of(old))
 
 
 def _versions_marked_storage(obj: Json) -> list[str]:
     """Return the names of the versions marked `storage`; a valid CRD has exactly one."""
-    versions = trees.items(obj, "spec.versions")
+    versions = trees.list_at(obj, "spec.versions")
     return [version.get("name") or "" for version in versions if version.get("storage")]
 
 
 def _forbid_schema_keyword(obj: Json) -> Causes:
     """Forbid `$schema`, the keyword that names a dialect of JSON Schema."""
-    is_schema_hoisted = "schema" in hoisted_fields(trees.items(obj, "spec.versions"))
+    is_schema_hoisted = "schema" in hoisted_fields(trees.list_at(obj, "spec.versions"))
     for path, version in trees.indexed(obj, "spec.versions"):
-        if schema_rules.has_schema_keyword(trees.members(version, "schema.openAPIV3Schema")):
+        if schema_rules.has_schema_keyword(trees.dict_at(version, "schema.openAPIV3Schema")):
             field = "spec.validation" if is_schema_hoisted else f"{path}.schema"
             detail = "OpenAPIV3Schema 'schema' is not supported"
             yield checks.invalid(f"{field}.openAPIV3Schema", "", detail)
@@ -227,7 +227,7 @@ def _forbid_schema_keyword(obj: Json) -> Causes:
 
 def _reject_preserve_unknown_fields(spec: Json) -> Causes:
     """Yield the errors of a spec that sets preserveUnknownFields, which v1 forbids."""
-    if (strategy := trees.text(spec, "conversion.strategy")) != "None":
+    if (strategy := trees.text_at(spec, "conversion.strategy")) != "None":
         detail = "must be None if spec.preserveUnknownFields is true"
         yield checks.invalid("spec.conversion.strategy", strategy, detail)
     yield checks.invalid(
@@ -275,7 +275,7 @@ def _validate_conversion(path: str, conversion: Json) -> Causes:
     webhook = conversion.get("webhook")
     yield from checks.required_one_of(f"{path}.strategy", strategy, ("None", "Webhook"))
     client_config = trees.at(webhook, "clientConfig")
-    review_versions = trees.items(webhook, "conversionReviewVersions")
+    review_versions = trees.list_at(webhook, "conversionReviewVersions")
     if strategy != "Webhook":
         detail = "should not be set when strategy is not set to Webhook"
         if client_config is not None:
@@ -298,14 +298,14 @@ def _validate_conversion(path: str, conversion: Json) -> Causes:
 
 def _validate_stored_versions(obj: Json) -> Causes:
     field = "status.storedVersions"
-    stored_versions = trees.items(obj, "status.storedVersions")
+    stored_versions = trees.list_at(obj, "status.storedVersions")
     if not stored_versions:
         yield checks.invalid(field, None, "must have at least one stored version")
         return
     for name in _versions_marked_storage(obj):
         if name not in stored_versions:
             yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
-    version_names = {version.get("name") for version in trees.items(obj, "spec.versions")}
+    version_names = {version.get("name") for version in trees.list_at(obj, "spec.versions")}
     # A name that is listed twice is reported once, at its last index.
     last_indexes = {name: index for index, name in enumerate(stored_versions)}
     for name, index in last_indexes.items():

@@ -32,7 +32,7 @@ def _service_cell(obj: Json) -> str:
 
 
 def _available_cell(obj: Json) -> str:
-    for condition in trees.items(obj, "status.conditions"):
+    for condition in trees.list_at(obj, "status.conditions"):
         if condition.get("type") == "Available":
             status = condition.get("status") or ""
             reason = condition.get("reason") or ""
@@ -72,9 +72,9 @@ class ApiServices(Strategy):
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Require the name to be `<version>.<group>`."""
-        expected = f"{trees.text(obj, 'spec.version')}.{trees.text(obj, 'spec.group')}"
+        expected = f"{trees.text_at(obj, 'spec.version')}.{trees.text_at(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
-            name = trees.text(obj, field)
+            name = trees.text_at(obj, field)
             # A name that is not a valid path segment is already reported through `name_rule`.
             if name and name != expected and not names.path_segment(name):
                 detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
@@ -82,7 +82,7 @@ class ApiServices(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the group, version, priorities, Service reference and TLS settings."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         version = spec.get("version") or ""
         group = spec.get("group") or ""
         if group:

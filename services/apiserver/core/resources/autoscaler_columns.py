@@ -30,15 +30,15 @@ def _targets(hpa: Json) -> str:
 
 
 def _metric_texts(hpa: Json) -> Iterator[str]:
-    statuses = trees.items(hpa, "status.currentMetrics")
-    for index, metric in enumerate(trees.items(hpa, "spec.metrics")):
+    statuses = trees.list_at(hpa, "status.currentMetrics")
+    for index, metric in enumerate(trees.list_at(hpa, "spec.metrics")):
         type_ = metric.get("type") or ""
         key = type_[:1].lower() + type_[1:]  # the type `Pods` is described in the field `pods`
-        target = trees.members(metric, f"{key}.target")
+        target = trees.dict_at(metric, f"{key}.target")
         current_status = (
-            trees.members(statuses[index], f"{key}.current") if index < len(statuses) else {}
+            trees.dict_at(statuses[index], f"{key}.current") if index < len(statuses) else {}
         )
-        yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, current_status)
+        yield _metric_text(type_, trees.text_at(metric, f"{key}.name"), target, current_status)
 
 
 def _metric_text(type_: str, name: str, target: Json, current: Json) -> str:
@@ -69,14 +69,14 @@ COLUMNS = (
     cols.computed(
         "Reference",
         lambda obj: "/".join(
-            trees.text(obj, f"spec.scaleTargetRef.{key}") for key in ("kind", "name")
+            trees.text_at(obj, f"spec.scaleTargetRef.{key}") for key in ("kind", "name")
         ),
         "The workload that the HPA scales.",
     ),
     cols.computed("Targets", _targets, "Current and target values of the metrics."),
     cols.computed(
         "MinPods",
-        lambda obj: str(trees.members(obj, "spec").get("minReplicas", cols.UNSET)),
+        lambda obj: str(trees.dict_at(obj, "spec").get("minReplicas", cols.UNSET)),
         "Minimum number of replicas.",
     ),
     cols.number("MaxPods", "spec.maxReplicas", type="string"),

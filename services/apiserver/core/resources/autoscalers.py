@@ -73,14 +73,14 @@ class HorizontalPodAutoscalers(Strategy):
         super().prepare_for_update(new_v2, old_v2, ctx)
         changes_spec = not equal(new_v2.get("spec"), old_v2.get("spec"))
         if changes_spec and not ctx.release.disables("HPAGeneration"):
-            new_v2["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
+            new_v2["metadata"]["generation"] = trees.int_at(old, "metadata.generation") + 1
         if ctx.subresource and trees.at(new_v2, "status.currentMetrics") == []:
             # If the empty list were stored, later patches would seem to set this field.
             del new_v2["status"]["currentMetrics"]
         _write_back_if_v1(new, new_v2)
 
     def validate(self, obj: Json) -> Causes:
-        spec = trees.members(_as_v2(obj), "spec")
+        spec = trees.dict_at(_as_v2(obj), "spec")
         min_replicas = spec.get("minReplicas")
         max_replicas = spec.get("maxReplicas") or 0
         yield from checks.at_least("spec.minReplicas", min_replicas, self.replicas_min)
@@ -91,10 +91,10 @@ class HorizontalPodAutoscalers(Strategy):
         if min_replicas is not None and max_replicas < min_replicas:
             detail = "must be greater than or equal to `minReplicas`"
             yield checks.invalid("spec.maxReplicas", max_replicas, detail)
-        yield from _validate_reference(trees.members(spec, "scaleTargetRef"), "spec.scaleTargetRef")
+        yield from _validate_reference(trees.dict_at(spec, "scaleTargetRef"), "spec.scaleTargetRef")
         for path, metric in trees.indexed(spec, "metrics", base="spec."):
             yield from _validate_metric(metric, path)
-        metric_types = {metric.get("type") for metric in trees.items(spec, "metrics")}
+        metric_types = {metric.get("type") for metric in trees.list_at(spec, "metrics")}
         if min_replicas == 0 and not metric_types & {"Object", "External"}:
             detail = (
                 "must specify at least one Object or External metric to support scaling to zero "
@@ -135,8 +135,8 @@ def _write_back_if_v1(autoscaler: Json, v2_form: Json) -> None:
 
 
 def _scale_target_type(autoscaler: Json) -> tuple[str, str]:
-    target = trees.members(autoscaler, "spec.scaleTargetRef")
-    return trees.text(target, "apiVersion"), trees.text(target, "kind")
+    target = trees.dict_at(autoscaler, "spec.scaleTargetRef")
+    return trees.text_at(target, "apiVersion"), trees.text_at(target, "kind")
 
 
 def _validate_scale_target_group(autoscaler: Json) -> Causes:
@@ -182,10 +182,10 @@ def _validate_metric(metric: Json, field: str) -> Causes:
 
 def _validate_source(source_key: str, source: Json, field: str) -> Causes:
     if source_key == "object":
-        described_object = trees.members(source, "describedObject")
+        described_object = trees.dict_at(source, "describedObject")
         yield from _validate_reference(described_object, f"{field}.describedObject")
     if source_key in ("object", "external", "pods"):
-        name = trees.text(source, "metric.name")
+        name = trees.text_at(source, "metric.name")
         name_field = f"{field}.metric.name"
         if not name:
             yield checks.required(name_field, "must specify a metric name")
@@ -193,7 +193,7 @@ def _validate_source(source_key: str, source: Json, field: str) -> Causes:
             yield from checks.named(name_field, name, names.path_segment)
     else:
         yield from _validate_resource_source(source_key, source, field)
-    target = trees.members(source, "target")
+    target = trees.dict_at(source, "target")
     yield from _validate_metric_target(target, f"{field}.target")
     yield from _validate_target_amounts(source_key, target, f"{field}.target")
 

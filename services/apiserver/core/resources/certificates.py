@@ -58,7 +58,7 @@ def _duration_cell(obj: Json) -> str:
 
 
 def _condition_cell(obj: Json) -> str:
-    types = {condition.get("type") for condition in trees.items(obj, "status.conditions")}
+    types = {condition.get("type") for condition in trees.list_at(obj, "status.conditions")}
     state = next(
         (condition_type for condition_type in ("Denied", "Approved") if condition_type in types),
         "Pending",
@@ -113,9 +113,9 @@ class CertificateSigningRequests(Strategy):
             return
         self.keep_all_but_status(new, old)
         status = new["status"]
-        old_status = trees.members(old, "status")
-        conditions = trees.items(status, "conditions")
-        old_conditions = trees.items(old_status, "conditions")
+        old_status = trees.dict_at(old, "status")
+        conditions = trees.list_at(status, "conditions")
+        old_conditions = trees.list_at(old_status, "conditions")
         if ctx.subresource == "approval":
             # The approval subresource changes only the conditions.
             new["status"] = status = {**old_status}
@@ -135,11 +135,11 @@ class CertificateSigningRequests(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the PEM request, usages, signerName, expiration and conditions."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         request = spec.get("request") or ""
         if request_error := certificate_rules.request_fault(base64.b64decode(request)):
             yield checks.invalid("spec.request", request, request_error)
-        usages = trees.items(spec, "usages")
+        usages = trees.list_at(spec, "usages")
         if not usages:
             yield checks.required("spec.usages")
         for index, usage in enumerate(usages):
@@ -158,12 +158,12 @@ class CertificateSigningRequests(Strategy):
                 expiration_s,
                 "may not specify a duration less than 600 seconds (10 minutes)",
             )
-        yield from _validate_status(trees.members(obj, "status"))
+        yield from _validate_status(trees.dict_at(obj, "status"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
-        new_status = trees.members(new, "status")
-        old_status = trees.members(old, "status")
+        new_status = trees.dict_at(new, "status")
+        old_status = trees.dict_at(old, "status")
         if subresource == "status":  # `validate` is not called for this subresource
             yield from _validate_status(new_status)
         for condition_type in _IRREVERSIBLE_CONDITIONS:
@@ -212,7 +212,7 @@ def _validate_status(status: Json) -> Causes:
 def _conditions_of_type(status: Json, condition_type: str) -> list[Json]:
     return [
         condition
-        for condition in trees.items(status, "conditions")
+        for condition in trees.list_at(status, "conditions")
         if condition.get("type") == condition_type
     ]
 

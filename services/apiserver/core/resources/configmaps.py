@@ -49,7 +49,7 @@ class ConfigMaps(Strategy):
         cols.NAME,
         cols.computed(
             "Data",
-            lambda obj: len(trees.members(obj, "data")) + len(trees.members(obj, "binaryData")),
+            lambda obj: len(trees.dict_at(obj, "data")) + len(trees.dict_at(obj, "binaryData")),
             "Number of keys.",
             type="string",
         ),
@@ -58,8 +58,8 @@ class ConfigMaps(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require valid, unique keys and a total size within the limit."""
-        data = trees.members(obj, "data")
-        binary = trees.members(obj, "binaryData")
+        data = trees.dict_at(obj, "data")
+        binary = trees.dict_at(obj, "binaryData")
         yield from _validate_keys("data", data)
         yield from _validate_keys("binaryData", binary)
         for key in sorted(data.keys() & binary.keys()):
@@ -84,7 +84,7 @@ class Secrets(Strategy):
         cols.at("Type", "type"),
         cols.computed(
             "Data",
-            lambda obj: len(trees.members(obj, "data")),
+            lambda obj: len(trees.dict_at(obj, "data")),
             "Number of keys.",
             type="string",
         ),
@@ -103,11 +103,11 @@ class Secrets(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require valid keys, a size within the limit, and the keys that the type needs."""
-        data = trees.members(obj, "data")
+        data = trees.dict_at(obj, "data")
         yield from _validate_keys("data", data)
         if sum(_decoded_length(value) for value in data.values()) > BYTES_MAX:
             yield checks.too_long("data", BYTES_MAX)
-        type_ = trees.text(obj, "type")
+        type_ = trees.text_at(obj, "type")
         for key in _REQUIRED_KEYS_BY_TYPE.get(type_, ()):
             if key not in data or (type_ == _SSH_AUTH_TYPE and not data[key]):
                 yield checks.required(f"data[{key}]")

@@ -16,7 +16,7 @@ def containers(spec: Any, *list_names: str) -> list[Json]:
     return [
         container
         for list_name in list_names or CONTAINER_LISTS
-        for container in trees.items(spec, list_name)
+        for container in trees.list_at(spec, list_name)
     ]
 
 

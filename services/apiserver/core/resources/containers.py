@@ -61,14 +61,14 @@ class _PodContext:
 
     @classmethod
     def of(cls, spec: Json, volumes: Mapping[str, Json]) -> Self:
-        claim_names = (claim.get("name") or "" for claim in trees.items(spec, "resourceClaims"))
+        claim_names = (claim.get("name") or "" for claim in trees.list_at(spec, "resourceClaims"))
         return cls(
             volumes=volumes,
             claim_names=frozenset(name for name in claim_names if name),
             grace_period_s=spec.get("terminationGracePeriodSeconds"),
-            restart_policy=trees.text(spec, "restartPolicy"),
+            restart_policy=trees.text_at(spec, "restartPolicy"),
             host_users=has_host_users(spec),
-            operating_system=trees.text(spec, "os.name") if "os" in spec else None,
+            operating_system=trees.text_at(spec, "os.name") if "os" in spec else None,
         )
 
 
@@ -87,7 +87,7 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 
 def validate_env_file_volumes(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
-    volumes = {volume.get("name") or "": volume for volume in trees.items(spec, "volumes")}
+    volumes = {volume.get("name") or "": volume for volume in trees.list_at(spec, "volumes")}
     for list_name in filter(spec.get, CONTAINER_LISTS):
         for container_field, container in trees.indexed(spec, list_name, base=f"{field}."):
             yield from validate_file_volumes(container, container_field, volumes)
@@ -182,7 +182,7 @@ def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
 
 
 def _container_names(spec: Json, list_name: str) -> set[str]:
-    return {container.get("name") or "" for container in trees.items(spec, list_name)}
+    return {container.get("name") or "" for container in trees.list_at(spec, list_name)}
 
 
 def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
@@ -263,7 +263,7 @@ def _validate_and_record_host_ports(container: Json, field: str, used_ports: set
 
 def _validate_restarts(container: Json, field: str) -> Causes:
     policy = container.get("restartPolicy")
-    rules = trees.items(container, "restartPolicyRules")
+    rules = trees.list_at(container, "restartPolicyRules")
     if policy is not None:
         if policy not in _RESTART_POLICIES:
             yield checks.not_supported(f"{field}.restartPolicy", policy, _RESTART_POLICIES)
@@ -284,7 +284,7 @@ def _validate_restart_rule(rule: Json, field: str) -> Causes:
         yield checks.required(f"{field}.exitCodes", "must be specified")
         return
     operator = codes.get("operator") or ""
-    values = trees.items(codes, "values")
+    values = trees.list_at(codes, "values")
     if operator not in _EXIT_CODE_OPERATORS:
         yield checks.not_supported(f"{field}.exitCodes.operator", operator, _EXIT_CODE_OPERATORS)
     if len(values) > _EXIT_CODES_MAX:

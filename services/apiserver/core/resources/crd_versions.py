@@ -94,7 +94,7 @@ def validate_version_fields(
         version_fields, "additionalPrinterColumns", base=f"{path}."
     ):
         yield from _validate_column(column_path, column)
-    selectable_fields = trees.items(version_fields, "selectableFields")
+    selectable_fields = trees.list_at(version_fields, "selectableFields")
     if selectable_fields and schema is None:
         detail = "may only be set when validations.schema is included"
         yield checks.invalid(f"{path}.selectableFields", "", detail)
@@ -161,7 +161,7 @@ def _validate_selectable_field(field: str, json_path: str, schema: Json) -> Caus
     root, *rest = json_path.removeprefix(".").split(".")
     field_schema: Any = schema
     for name in (root, *rest):
-        field_schema = trees.members(field_schema, "properties").get(name)
+        field_schema = trees.dict_at(field_schema, "properties").get(name)
     if root == "metadata":
         yield checks.invalid(field, json_path, "must not point to fields in metadata")
     elif not json_path.startswith(".") or field_schema is None:

@@ -42,7 +42,7 @@ class VolumeAttachments(Strategy):
         cols.NAME,
         Column(
             "Attacher",
-            lambda obj, now: trees.text(obj, "spec.attacher"),
+            lambda obj, now: trees.text_at(obj, "spec.attacher"),
             format="name",
             description="The driver that attaches the volume.",
         ),
@@ -54,9 +54,9 @@ class VolumeAttachments(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require an attacher, a node and exactly one volume source."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from checks.driver("spec.attacher", spec.get("attacher") or "")
-        source = trees.members(spec, "source")
+        source = trees.dict_at(spec, "source")
         inline_spec = source.get("inlineVolumeSpec")
         pv_name = source.get("persistentVolumeName")
         if inline_spec is None and pv_name is None:
@@ -77,10 +77,10 @@ class VolumeAttachments(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable; status metadata and error messages are limited in size."""
         if subresource == "status":
-            yield from _validate_attachment_status(trees.members(new, "status"))
-        spec = trees.members(new, "spec")
+            yield from _validate_attachment_status(trees.dict_at(new, "status"))
+        spec = trees.dict_at(new, "spec")
         if spec != old.get("spec"):
-            source = trees.members(spec, "source")
+            source = trees.dict_at(spec, "source")
             # Kubernetes' message shows the spec with the field names of its Go type.
             spec_in_go_form = {
                 "Attacher": spec.get("attacher") or "",
@@ -94,10 +94,10 @@ class VolumeAttachments(Strategy):
 
 
 def _validate_attachment_status(status: Json) -> Causes:
-    if trees.bytes_of(trees.members(status, "attachmentMetadata")) > METADATA_BYTES_MAX:
+    if trees.bytes_of(trees.dict_at(status, "attachmentMetadata")) > METADATA_BYTES_MAX:
         yield checks.too_long("status.attachmentMetadata", METADATA_BYTES_MAX)
     for key in ("attachError", "detachError"):
-        error = trees.members(status, key)
+        error = trees.dict_at(status, key)
         field = f"status.{key}"
         code = error.get("errorCode")
         message = error.get("message") or ""
@@ -107,7 +107,7 @@ def _validate_attachment_status(status: Json) -> Causes:
 
 
 def _audiences_cell(driver: Json) -> str:
-    requests = trees.items(driver, "spec.tokenRequests")
+    requests = trees.list_at(driver, "spec.tokenRequests")
     if not requests:
         return cols.UNSET
     return ",".join(request.get("audience") or "" for request in requests)
@@ -137,7 +137,7 @@ class CsiDrivers(Strategy):
         cols.at("RequiresRepublish", "spec.requiresRepublish", default=False, type="boolean"),
         cols.computed(
             "Modes",
-            lambda obj: ",".join(trees.items(obj, "spec.volumeLifecycleModes")) or cols.NONE,
+            lambda obj: ",".join(trees.list_at(obj, "spec.volumeLifecycleModes")) or cols.NONE,
             "Supported volume lifecycle modes.",
         ),
         cols.AGE,
@@ -148,13 +148,13 @@ class CsiDrivers(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate fsGroupPolicy, token requests, lifecycle modes and the update period."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from checks.unset_or_one_of(
             "spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _FS_GROUP_POLICIES
         )
-        token_requests = trees.items(spec, "tokenRequests")
+        token_requests = trees.list_at(spec, "tokenRequests")
         yield from _validate_token_requests(token_requests)
-        for mode in trees.items(spec, "volumeLifecycleModes"):
+        for mode in trees.list_at(spec, "volumeLifecycleModes"):
             yield from checks.unset_or_one_of("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
         period_s = spec.get("nodeAllocatableUpdatePeriodSeconds")
         if period_s is not None and period_s < UPDATE_PERIOD_S_MIN:
@@ -173,8 +173,8 @@ class CsiDrivers(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing attachRequired and volumeLifecycleModes."""
-        new_spec = trees.members(new, "spec")
-        old_spec = trees.members(old, "spec")
+        new_spec = trees.dict_at(new, "spec")
+        old_spec = trees.dict_at(old, "spec")
         # The misspelled field path matches Kubernetes.
         yield from checks.immutable(
             "spec.attachedRequired", new_spec.get("attachRequired"), old_spec.get("attachRequired")
@@ -224,7 +224,7 @@ class CsiNodes(Strategy):
             if name in seen_names:
                 yield checks.duplicate(f"{path}.name", name)
             seen_names.add(name)
-            topology_keys = trees.items(driver, "topologyKeys")
+            topology_keys = trees.list_at(driver, "topologyKeys")
             for index, key in enumerate(topology_keys):
                 if not key:
                     yield checks.required(path)
@@ -234,8 +234,8 @@ class CsiNodes(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing driver entries are immutable, except for `allocatable`."""
-        old_drivers = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
-        for driver in trees.items(new, "spec.drivers"):
+        old_drivers = {driver.get("name"): driver for driver in trees.list_at(old, "spec.drivers")}
+        for driver in trees.list_at(new, "spec.drivers"):
             # A newly added driver is compared with itself, and so passes.
             old_driver = old_drivers.get(driver.get("name"), driver)
             new_fields = _immutable_fields(driver)

@@ -44,7 +44,7 @@ class Deployments(Workloads):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also bump the generation if annotations change: rollouts copy them to ReplicaSets."""
         super().prepare_for_update(new, old, ctx)
-        generation = trees.count(old, "metadata.generation")
+        generation = trees.int_at(old, "metadata.generation")
         if not ctx.subresource and trees.annotations_of(new) != trees.annotations_of(old):
             new["metadata"]["generation"] = generation + 1
 
@@ -52,12 +52,12 @@ class Deployments(Workloads):
         yield from workloads.require_non_negative(obj, "replicas")
         yield from workloads.validate_selector(obj, kind_in_error="deployment")
         yield from workloads.validate_selected_template(obj, kind_in_error="ReplicaSet")
-        yield from _validate_strategy(trees.members(obj, "spec.strategy"), "spec.strategy")
+        yield from _validate_strategy(trees.dict_at(obj, "spec.strategy"), "spec.strategy")
         yield from workloads.require_non_negative(
             obj, "minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"
         )
         deadline = trees.at(obj, "spec.progressDeadlineSeconds")
-        if deadline is not None and deadline <= trees.count(obj, "spec.minReadySeconds"):
+        if deadline is not None and deadline <= trees.int_at(obj, "spec.minReadySeconds"):
             yield checks.invalid(
                 "spec.progressDeadlineSeconds", deadline, "must be greater than minReadySeconds"
             )
@@ -66,7 +66,7 @@ class Deployments(Workloads):
         """The selector is immutable; a status update must have consistent replica counts."""
         if subresource == "status":
             counts = ("updatedReplicas", "readyReplicas", "availableReplicas")
-            status = trees.members(new, "status")
+            status = trees.dict_at(new, "status")
             yield from workloads.validate_status_counts(
                 status, *counts, ready_name_in_error="readyReplicas"
             )

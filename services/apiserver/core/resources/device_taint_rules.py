@@ -38,12 +38,12 @@ class DeviceTaintRules(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Default timeAdded."""
         super().prepare_for_create(obj, ctx)
-        trees.members(obj, _TAINT).setdefault("timeAdded", timestamps.format(ctx.now))
+        trees.dict_at(obj, _TAINT).setdefault("timeAdded", timestamps.format(ctx.now))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset timeAdded when the effect changes, unless the client sets another time."""
-        taint = trees.members(new, _TAINT)
-        old_taint = trees.members(old, _TAINT)
+        taint = trees.dict_at(new, _TAINT)
+        old_taint = trees.dict_at(old, _TAINT)
         time_added = taint.get("timeAdded")
         is_new_effect = taint.get("effect") != old_taint.get("effect")
         if not time_added or (is_new_effect and time_added == old_taint.get("timeAdded")):
@@ -52,19 +52,19 @@ class DeviceTaintRules(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the selector and the taint."""
-        selector = trees.members(obj, _SELECTOR)
+        selector = trees.dict_at(obj, _SELECTOR)
         if (driver := selector.get("driver")) is not None:
             yield from checks.driver(f"{_SELECTOR}.driver", driver)
         if (pool := selector.get("pool")) is not None:
             yield from device_rules.validate_pool_name(f"{_SELECTOR}.pool", pool)
         if (device := selector.get("device")) is not None:
             yield from checks.named(f"{_SELECTOR}.device", device, names.dns1123_label)
-        yield from device_rules.validate_taint(_TAINT, trees.members(obj, _TAINT))
+        yield from device_rules.validate_taint(_TAINT, trees.dict_at(obj, _TAINT))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the conditions."""
         field = "status.conditions"
-        conditions = trees.items(new, field)
+        conditions = trees.list_at(new, field)
         # `is_declarative` words the errors as Kubernetes' declarative validation does.
         yield from condition_rules.conditions(field, conditions, is_declarative=True)
         if len(conditions) > CONDITIONS_MAX:

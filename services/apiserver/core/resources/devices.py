@@ -1,8 +1,8 @@
 """Dynamic Resource Allocation (DRA): DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
 Each `Strategy` has one kind's defaults, validation and table columns. It `skips_schema_validation`
-because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.members`
-and `trees.items` return the object or list at a dotted path, or an empty one; `trees.indexed`
+because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.dict_at`
+and `trees.list_at` return the object or list at a dotted path, or an empty one; `trees.indexed`
 yields each item of a list with its field path.
 
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
@@ -40,9 +40,13 @@ class DeviceClasses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the selectors, driver configuration and extendedResourceName."""
-        spec = trees.members(obj, "spec")
-        yield from device_rules.validate_selectors("spec.selectors", trees.items(spec, "selectors"))
-        yield from device_rules.validate_configurations("spec.config", trees.items(spec, "config"))
+        spec = trees.dict_at(obj, "spec")
+        yield from device_rules.validate_selectors(
+            "spec.selectors", trees.list_at(spec, "selectors")
+        )
+        yield from device_rules.validate_configurations(
+            "spec.config", trees.list_at(spec, "config")
+        )
         resource_name = spec.get("extendedResourceName")
         if resource_name is not None and not is_extended(resource_name):
             detail = "must be a valid extended resource name"
@@ -50,14 +54,14 @@ class DeviceClasses(Strategy):
 
 
 def _state_cell(obj: Json) -> str:
-    is_deleted = bool(trees.text(obj, "metadata.deletionTimestamp"))
+    is_deleted = bool(trees.text_at(obj, "metadata.deletionTimestamp"))
     states = ["deleted"] if is_deleted else []
     if trees.at(obj, "status.allocation") is None:
         if not is_deleted:
             states.append("pending")
     else:
         states.append("allocated")
-        if trees.items(obj, "status.reservedFor"):
+        if trees.list_at(obj, "status.reservedFor"):
             states.append("reserved")
     return ",".join(states)
 
@@ -76,14 +80,14 @@ class ResourceClaims(Strategy):
 
     def default(self, obj: Json) -> None:
         """Default the count of ExactCount requests to 1."""
-        _default_requests(trees.members(obj, "spec"))
+        _default_requests(trees.dict_at(obj, "spec"))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Drop the status of devices that were deallocated."""
         super().prepare_for_update(new, old, ctx)
         deallocated = _allocated_devices(old) - _allocated_devices(new)
-        status = trees.members(new, "status")
-        if ctx.subresource == "status" and deallocated and trees.items(status, "devices"):
+        status = trees.dict_at(new, "status")
+        if ctx.subresource == "status" and deallocated and trees.list_at(status, "devices"):
             status["devices"] = [
                 device_status
                 for device_status in status["devices"]
@@ -94,7 +98,7 @@ class ResourceClaims(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the device requests."""
-        yield from device_rules.validate_claim_spec("spec", trees.members(obj, "spec"))
+        yield from device_rules.validate_claim_spec("spec", trees.dict_at(obj, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec and an existing allocation are immutable; validate status changes."""
@@ -119,19 +123,19 @@ class ResourceClaimTemplates(Strategy):
 
     def default(self, obj: Json) -> None:
         """Apply the ResourceClaim defaults to the template."""
-        _default_requests(trees.members(obj, "spec.spec"))
+        _default_requests(trees.dict_at(obj, "spec.spec"))
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the template's metadata and ResourceClaim spec."""
-        template = trees.members(obj, "spec")
+        template = trees.dict_at(obj, "spec")
         yield from checks.labels("spec.metadata.labels", trees.labels_of(template))
         yield from checks.annotation_keys(
             "spec.metadata.annotations", trees.annotations_of(template)
         )
-        for key in trees.without(trees.members(template, "metadata"), "labels", "annotations"):
+        for key in trees.without(trees.dict_at(template, "metadata"), "labels", "annotations"):
             key_in_error = "uID" if key == "uid" else key  # as Kubernetes spells it
             yield checks.forbidden(f"spec.metadata.{key_in_error}", "cannot be set")
-        yield from device_rules.validate_claim_spec("spec.spec", trees.members(template, "spec"))
+        yield from device_rules.validate_claim_spec("spec.spec", trees.dict_at(template, "spec"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable, since existing ResourceClaims would not be updated."""
@@ -139,8 +143,8 @@ class ResourceClaimTemplates(Strategy):
 
 
 def _default_requests(spec: Json) -> None:
-    for request in trees.items(spec, "devices.requests"):
-        for exact_request in (request.get("exactly"), *trees.items(request, "firstAvailable")):
+    for request in trees.list_at(spec, "devices.requests"):
+        for exact_request in (request.get("exactly"), *trees.list_at(request, "firstAvailable")):
             if exact_request is not None and exact_request.get("allocationMode") == "ExactCount":
                 exact_request["count"] = exact_request.get("count") or 1
 
@@ -151,14 +155,14 @@ def _validate_reserved_for(new: Json, old: Json) -> Causes:
     Only an allocated claim may have consumers. A claim that is being deleted may not gain any.
     """
     path = "status.reservedFor"
-    consumers = trees.items(new, path)
+    consumers = trees.list_at(new, path)
     yield from device_rules.validate_list(
         path, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
     )
     if consumers and trees.at(new, "status.allocation") is None:
         yield checks.forbidden(path, "may not be specified when `allocated` is not set")
-    elif trees.text(new, "metadata.deletionTimestamp"):
-        old_consumers = trees.items(old, path)
+    elif trees.text_at(new, "metadata.deletionTimestamp"):
+        old_consumers = trees.list_at(old, path)
         if any(consumer not in old_consumers for consumer in consumers):
             yield checks.forbidden(
                 path,
@@ -168,11 +172,11 @@ def _validate_reserved_for(new: Json, old: Json) -> Causes:
 
 
 def _validate_allocation(claim: Json) -> Causes:
-    request_names = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
+    request_names = device_rules.names_of(trees.list_at(claim, "spec.devices.requests"))
     results_path = "status.allocation.devices.results"
     yield from device_rules.validate_list(
         results_path,
-        trees.items(claim, results_path),
+        trees.list_at(claim, results_path),
         lambda path, result: device_rules.validate_allocation_result(path, result, request_names),
     )
     configs_path = "status.allocation.devices.config"
@@ -180,7 +184,7 @@ def _validate_allocation(claim: Json) -> Causes:
         yield from checks.required_one_of(f"{path}.source", config.get("source"), _CONFIG_SOURCES)
     configs_max = len(_CONFIG_SOURCES) * device_rules.REQUESTS_MAX
     yield from device_rules.validate_configurations(
-        configs_path, trees.items(claim, configs_path), request_names, configs_max
+        configs_path, trees.list_at(claim, configs_path), request_names, configs_max
     )
     selector_path = "status.allocation.nodeSelector"
     if (selector := trees.at(claim, selector_path)) is not None:
@@ -204,7 +208,7 @@ def _validate_device_statuses(claim: Json) -> Causes:
 
 
 def _validate_device_status(path: str, status: Json) -> Causes:
-    conditions = trees.items(status, "conditions")
+    conditions = trees.list_at(status, "conditions")
     if len(conditions) > CONDITIONS_MAX:
         yield checks.too_many(f"{path}.conditions", len(conditions), CONDITIONS_MAX)
     yield from condition_rules.conditions(f"{path}.conditions", conditions)
@@ -213,14 +217,14 @@ def _validate_device_status(path: str, status: Json) -> Causes:
         yield checks.too_long(f"{path}.data", DATA_BYTES_MAX)
     elif not isinstance(data, dict | None):
         yield checks.invalid(f"{path}.data", "<value omitted>", "must be a valid JSON object")
-    yield from _validate_network_data(f"{path}.networkData", trees.members(status, "networkData"))
+    yield from _validate_network_data(f"{path}.networkData", trees.dict_at(status, "networkData"))
 
 
 def _validate_network_data(path: str, network: Json) -> Causes:
     for key, bytes_max in _BYTES_MAX_BY_NETWORK_FIELD.items():
         yield from checks.at_most_bytes(f"{path}.{key}", network.get(key) or "", bytes_max)
     ips_path = f"{path}.ips"
-    addresses = trees.items(network, "ips")
+    addresses = trees.list_at(network, "ips")
     yield from device_rules.validate_list(
         ips_path, addresses, ips.interface_address, items_max=IPS_MAX
     )
@@ -230,7 +234,7 @@ def _validate_network_data(path: str, network: Json) -> Causes:
 
 
 def _allocated_devices(claim: Json) -> set[tuple[str, ...]]:
-    return set(map(_device_identity, trees.items(claim, "status.allocation.devices.results")))
+    return set(map(_device_identity, trees.list_at(claim, "status.allocation.devices.results")))
 
 
 def _device_identity(device: Json) -> tuple[str, ...]:

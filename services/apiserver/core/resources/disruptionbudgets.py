@@ -46,7 +46,7 @@ class PodDisruptionBudgets(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Allow only one of minAvailable and maxUnavailable, as a valid number or percentage."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         min_available = spec.get("minAvailable")
         max_unavailable = spec.get("maxUnavailable")
         if min_available is not None and max_unavailable is not None:
@@ -75,7 +75,7 @@ class PodDisruptionBudgets(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the conditions and pod counts of a status update."""
         if subresource == "status":
-            status = trees.members(new, "status")
+            status = trees.dict_at(new, "status")
             yield from condition_rules.conditions("status.conditions", status.get("conditions"))
             for key in _COUNTS:
                 yield from checks.at_least(f"status.{key}", status.get(key), 0)

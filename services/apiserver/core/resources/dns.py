@@ -36,8 +36,8 @@ def validate_dns(spec: Json, field: str) -> Causes:
             return
     if config is None:
         return
-    servers = trees.items(config, "nameservers")
-    searches = trees.items(config, "searches")
+    servers = trees.list_at(config, "nameservers")
+    searches = trees.list_at(config, "searches")
     if len(servers) > _SERVERS_MAX:
         detail = f"must not have more than {_SERVERS_MAX} nameservers"
         yield checks.invalid(f"{field}.nameservers", servers, detail)

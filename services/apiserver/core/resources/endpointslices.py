@@ -36,7 +36,7 @@ _DEPRECATED_TOPOLOGY: Final = "deprecatedTopology"
 def _ports_cell(endpoint_slice: Json) -> str:
     texts = [
         str(port.get("port", port.get("name", "*")))
-        for port in trees.items(endpoint_slice, "ports")
+        for port in trees.list_at(endpoint_slice, "ports")
     ]
     return cols.first_few(texts, default="") or cols.UNSET
 
@@ -44,7 +44,7 @@ def _ports_cell(endpoint_slice: Json) -> str:
 def _addresses_cell(endpoint_slice: Json) -> str:
     texts = [
         address
-        for endpoint in trees.items(endpoint_slice, "endpoints")
+        for endpoint in trees.list_at(endpoint_slice, "endpoints")
         for address in endpoint.get("addresses") or ()
     ]
     return cols.first_few(texts, default=cols.UNSET)
@@ -66,7 +66,7 @@ class EndpointSlices(Strategy):
 
     def default(self, obj: Json) -> None:
         """Default each port's name to "" and its protocol to TCP."""
-        for port in trees.items(obj, "ports"):
+        for port in trees.list_at(obj, "ports"):
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
@@ -92,12 +92,12 @@ class EndpointSlices(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the endpoints. `validate_update` uses this too."""
-        count = len(trees.items(obj, "endpoints"))
+        count = len(trees.list_at(obj, "endpoints"))
         if count > ENDPOINTS_MAX:
             yield checks.too_many("endpoints", count, ENDPOINTS_MAX)
             return
         for path, endpoint in trees.indexed(obj, "endpoints"):
-            yield from _validate_slice_endpoint(path, endpoint, trees.text(obj, "addressType"))
+            yield from _validate_slice_endpoint(path, endpoint, trees.text_at(obj, "addressType"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the endpoints if they change. The addressType is immutable."""
@@ -108,12 +108,12 @@ class EndpointSlices(Strategy):
 
 
 def _drop_deprecated_topology(endpoint_slice: Json) -> None:
-    for endpoint in trees.items(endpoint_slice, "endpoints"):
+    for endpoint in trees.list_at(endpoint_slice, "endpoints"):
         endpoint.pop(_DEPRECATED_TOPOLOGY, None)
 
 
 def _validate_slice_ports(endpoint_slice: Json) -> Causes:
-    count = len(trees.items(endpoint_slice, "ports"))
+    count = len(trees.list_at(endpoint_slice, "ports"))
     if count > PORTS_MAX:
         yield checks.too_many("ports", count, PORTS_MAX)
         return
@@ -135,7 +135,7 @@ def _validate_app_protocol(path: str, port: Json) -> Causes:
 
 
 def _validate_slice_endpoint(path: str, endpoint: Json, address_type: str) -> Causes:
-    addresses = trees.items(endpoint, "addresses")
+    addresses = trees.list_at(endpoint, "addresses")
     addresses_path = f"{path}.addresses"
     if not addresses:
         yield checks.required(addresses_path, "must contain at least 1 address")
@@ -146,13 +146,13 @@ def _validate_slice_endpoint(path: str, endpoint: Json, address_type: str) -> Ca
     if endpoint.get("nodeName") is not None:
         yield from checks.named(f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain)
     yield from checks.labels(
-        f"{path}.{_DEPRECATED_TOPOLOGY}", trees.members(endpoint, _DEPRECATED_TOPOLOGY)
+        f"{path}.{_DEPRECATED_TOPOLOGY}", trees.dict_at(endpoint, _DEPRECATED_TOPOLOGY)
     )
     if endpoint.get("hostname") is not None:
         yield from checks.named(f"{path}.hostname", endpoint["hostname"], names.dns1123_label)
-    hints = trees.members(endpoint, "hints")
+    hints = trees.dict_at(endpoint, "hints")
     for key, name_rule in (("forZones", names.label_value), ("forNodes", names.dns1123_subdomain)):
-        entries = trees.items(hints, key)
+        entries = trees.list_at(hints, key)
         if len(entries) > HINTS_MAX:
             yield checks.too_many(f"{path}.hints.{key}", len(entries), HINTS_MAX)
             return
@@ -204,7 +204,7 @@ def _validate_fqdn(path: str, name: str) -> Causes:
 
 def _subsets_cell(endpoints: Json) -> str:
     texts: list[str] = []
-    for subset in trees.items(endpoints, "subsets"):
+    for subset in trees.list_at(endpoints, "subsets"):
         hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
         ports = [port.get("port") for port in subset.get("ports") or ()]
         if not ports:
@@ -227,8 +227,8 @@ class Endpoints(Strategy):
 
     def default(self, obj: Json) -> None:
         """Default each port's protocol to TCP."""
-        for subset in trees.items(obj, "subsets"):
-            for port in trees.items(subset, "ports"):
+        for subset in trees.list_at(obj, "subsets"):
+            for port in trees.list_at(subset, "ports"):
                 port.setdefault("protocol", "TCP")
 
     def validate(self, obj: Json) -> Causes:
@@ -243,7 +243,7 @@ class Endpoints(Strategy):
                     subset, list_name, base=f"{subset_path}."
                 ):
                     yield from _validate_subset_address(address_path, address)
-            is_single_port = len(trees.items(subset, "ports")) == 1
+            is_single_port = len(trees.list_at(subset, "ports")) == 1
             for port_path, port in trees.indexed(subset, "ports", base=f"{subset_path}."):
                 if port.get("name") or not is_single_port:
                     name = port.get("name")

@@ -72,7 +72,7 @@ _DIVISOR_RULES: dict[str, tuple[Collection[str], str]] = {
 
 def validate_environment(container: Json, field: str) -> Causes:
     """Validate a container's `env` and `envFrom`."""
-    for index, variable in enumerate(trees.items(container, "env")):
+    for index, variable in enumerate(trees.list_at(container, "env")):
         name = variable.get("name") or ""
         source = variable.get("valueFrom")
         name_errors = names.env_var_name(name)
@@ -90,7 +90,7 @@ def validate_environment(container: Json, field: str) -> Causes:
 
 def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Check that each of a container's fileKeyRefs refers to an emptyDir volume."""
-    for index, variable in enumerate(trees.items(container, "env")):
+    for index, variable in enumerate(trees.list_at(container, "env")):
         file_key_ref = (
             trees.at(variable, "valueFrom.fileKeyRef") if "valueFrom" in variable else None
         )

@@ -59,33 +59,35 @@ _REFERENCE_FIELDS: Final = (
 
 
 def _first_seen_cell(event: Json, now: datetime) -> str:
-    first = trees.text(event, "firstTimestamp") or trees.text(event, "eventTime")
+    first = trees.text_at(event, "firstTimestamp") or trees.text_at(event, "eventTime")
     return cols.age(first, now)
 
 
 def _last_seen_cell(event: Json, now: datetime) -> str:
     if event.get("series") is not None:
-        return cols.age(trees.text(event, "series.lastObservedTime"), now)
-    last = trees.text(event, "lastTimestamp")
+        return cols.age(trees.text_at(event, "series.lastObservedTime"), now)
+    last = trees.text_at(event, "lastTimestamp")
     return cols.age(last, now) if last else _first_seen_cell(event, now)
 
 
 def _object_cell(event: Json) -> str:
-    kind = trees.text(event, "involvedObject.kind").lower()
-    name = trees.text(event, "involvedObject.name")
+    kind = trees.text_at(event, "involvedObject.kind").lower()
+    name = trees.text_at(event, "involvedObject.name")
     return f"{kind}/{name}" if name else kind
 
 
 def _source_cell(event: Json) -> str:
-    component = trees.text(event, "source.component") or trees.text(event, "reportingComponent")
-    host = trees.text(event, "source.host") or trees.text(event, "reportingInstance")
+    component = trees.text_at(event, "source.component") or trees.text_at(
+        event, "reportingComponent"
+    )
+    host = trees.text_at(event, "source.host") or trees.text_at(event, "reportingInstance")
     return f"{component}, {host}" if host else component
 
 
 def _count_cell(event: Json) -> int:
     if trees.at(event, "series") is not None:
-        return trees.count(event, "series.count")
-    return trees.count(event, "count") or 1
+        return trees.int_at(event, "series.count")
+    return trees.int_at(event, "count") or 1
 
 
 class Events(Strategy):
@@ -110,7 +112,9 @@ class Events(Strategy):
         cols.at("Subobject", "involvedObject.fieldPath", wide=True),
         cols.computed("Source", _source_cell, "The component that reported the event.", wide=True),
         cols.computed(
-            "Message", lambda obj: trees.text(obj, "message").strip(), "Description of the event."
+            "Message",
+            lambda obj: trees.text_at(obj, "message").strip(),
+            "Description of the event.",
         ),
         Column(
             "First Seen",
@@ -124,7 +128,7 @@ class Events(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Check involvedObject's namespace, and the reporting fields if eventTime is set."""
-        involved_namespace = trees.text(obj, "involvedObject.namespace")
+        involved_namespace = trees.text_at(obj, "involvedObject.namespace")
         event_namespace = trees.namespace_of(obj)
         has_event_time = bool(obj.get("eventTime"))
         # An event about a namespaced object must be in that object's namespace, unless the event
@@ -145,7 +149,7 @@ class Events(Strategy):
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `source` field selector."""
-        source = trees.text(obj, "source.component") or trees.text(obj, "reportingComponent")
+        source = trees.text_at(obj, "source.component") or trees.text_at(obj, "reportingComponent")
         return {**super().selectable_fields(obj), "source": source}
 
 

@@ -62,7 +62,7 @@ class _FlowControlStrategy(Strategy):
 
 
 def _missing_level_cell(obj: Json) -> str:
-    for condition in trees.items(obj, "status.conditions"):
+    for condition in trees.list_at(obj, "status.conditions"):
         if condition.get("type") == "Dangling":
             return condition.get("status") or "?"
     return "?"
@@ -76,7 +76,7 @@ class FlowSchemas(_FlowControlStrategy):
         cols.at("PriorityLevel", "spec.priorityLevelConfiguration.name", cols.NONE),
         cols.computed(
             "MatchingPrecedence",
-            lambda obj: trees.count(obj, "spec.matchingPrecedence"),
+            lambda obj: trees.int_at(obj, "spec.matchingPrecedence"),
             "Among matching FlowSchemas, the lowest value wins.",
         ),
         cols.at("DistinguisherMethod", "spec.distinguisherMethod.type", cols.NONE),
@@ -95,7 +95,7 @@ class FlowSchemas(_FlowControlStrategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the precedence, distinguisher, priority level reference and rules."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         precedence_path = "spec.matchingPrecedence"
         precedence = spec.get("matchingPrecedence") or 0
         if precedence <= 0:
@@ -112,7 +112,7 @@ class FlowSchemas(_FlowControlStrategy):
             value = checks.with_go_names(method, Type="type")
             yield checks.not_supported("spec.distinguisherMethod.type", value, _DISTINGUISHERS)
         level_path = "spec.priorityLevelConfiguration.name"
-        level_name = trees.text(spec, "priorityLevelConfiguration.name")
+        level_name = trees.text_at(spec, "priorityLevelConfiguration.name")
         if level_name:
             yield from checks.named(level_path, level_name, names.dns1123_subdomain)
         else:
@@ -151,7 +151,7 @@ class PriorityLevels(_FlowControlStrategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require `spec.limited` for the type Limited, and forbid it for Exempt."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         type_ = spec.get("type")
         limited_spec = spec.get("limited")
         exempt_spec = spec.get("exempt")
@@ -187,7 +187,7 @@ def _require_default_spec_if_mandatory(obj: Json, built_in_objects: Iterable[Jso
     name = trees.name_of(obj)
     if name not in MANDATORY:
         return
-    spec = trees.members(obj, "spec")
+    spec = trees.dict_at(obj, "spec")
     for built_in in built_in_objects:
         has_same_spec = trees.without(spec, "exempt") == trees.without(built_in["spec"], "exempt")
         if trees.name_of(built_in) == name and not has_same_spec:
@@ -210,7 +210,7 @@ def _validate_rule(path: str, rule: Json) -> Causes:
         yield checks.required(f"{path}.subjects", "subjects must contain at least one value")
     for subject_path, subject in trees.indexed(rule, "subjects", base=f"{path}."):
         yield from _validate_subject(subject_path, subject)
-    if not trees.items(rule, "resourceRules") and not trees.items(rule, "nonResourceRules"):
+    if not trees.list_at(rule, "resourceRules") and not trees.list_at(rule, "nonResourceRules"):
         yield checks.required(
             path, "at least one of resourceRules and nonResourceRules has to be non-empty"
         )
@@ -223,7 +223,7 @@ def _validate_rule(path: str, rule: Json) -> Causes:
 def _validate_non_resource_rule(path: str, rule: Json) -> Causes:
     yield from _validate_verbs(path, rule)
     urls_path = f"{path}.nonResourceURLs"
-    urls = trees.items(rule, "nonResourceURLs")
+    urls = trees.list_at(rule, "nonResourceURLs")
     detail = "nonResourceURLs must contain at least one value"
     yield from checks.all_or_some(urls_path, urls, "non-resource URLs", detail)
     if "*" in urls:
@@ -269,9 +269,9 @@ def _validate_resource_rule(path: str, rule: Json) -> Causes:
         ("resources", "resource", "resources"),
     ):
         detail = f"resource rules must supply at least one {singular}"
-        yield from checks.all_or_some(f"{path}.{key}", trees.items(rule, key), plural, detail)
+        yield from checks.all_or_some(f"{path}.{key}", trees.list_at(rule, key), plural, detail)
     namespaces_path = f"{path}.namespaces"
-    namespaces = trees.items(rule, "namespaces")
+    namespaces = trees.list_at(rule, "namespaces")
     if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
         yield from checks.all_or_some(namespaces_path, namespaces, "namespaces", detail)
@@ -285,7 +285,7 @@ def _validate_resource_rule(path: str, rule: Json) -> Causes:
 
 def _validate_verbs(path: str, rule: Json) -> Causes:
     verbs_path = f"{path}.verbs"
-    verbs = trees.items(rule, "verbs")
+    verbs = trees.list_at(rule, "verbs")
     yield from checks.all_or_some(
         verbs_path, verbs, "verbs", "verbs must contain at least one value"
     )
@@ -317,7 +317,7 @@ def _validate_limited(limited: Json) -> Causes:
     path = "spec.limited"
     shares = limited.get("nominalConcurrencyShares")
     yield from _require_non_negative(f"{path}.nominalConcurrencyShares", shares)
-    response = trees.members(limited, "limitResponse")
+    response = trees.dict_at(limited, "limitResponse")
     queuing = response.get("queuing")
     response_type = response.get("type")
     if response_type not in ("Queue", "Reject"):
@@ -332,7 +332,7 @@ def _validate_limited(limited: Json) -> Causes:
         detail = "must not be empty if limited.limitResponse.type is Limited"
         yield checks.required(_QUEUING_PATH, detail)
     elif response_type == "Queue":
-        yield from _validate_queuing(trees.members(response, "queuing"))
+        yield from _validate_queuing(trees.dict_at(response, "queuing"))
     yield from checks.within(f"{path}.lendablePercent", limited.get("lendablePercent"), 0, 100)
     borrowing_limit = limited.get("borrowingLimitPercent")
     if borrowing_limit is not None and borrowing_limit < 0:

@@ -27,12 +27,12 @@ _INVALID_PATH_SUFFIXES: Final = ("/..", "/.")
 
 
 def _hosts_cell(ingress: Json) -> str:
-    hosts = [rule["host"] for rule in trees.items(ingress, "spec.rules") if rule.get("host")]
+    hosts = [rule["host"] for rule in trees.list_at(ingress, "spec.rules") if rule.get("host")]
     return cols.first_few(hosts, default="*")
 
 
 def _addresses_cell(ingress: Json) -> str:
-    entries = trees.items(ingress, "status.loadBalancer.ingress")
+    entries = trees.list_at(ingress, "status.loadBalancer.ingress")
     addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in entries}
     return ",".join(sorted(addresses - {""}))
 
@@ -50,7 +50,7 @@ class Ingresses(Strategy):
         cols.computed("Address", _addresses_cell, "Addresses of the load balancer."),
         cols.computed(
             "Ports",
-            lambda obj: "80, 443" if trees.items(obj, "spec.tls") else "80",
+            lambda obj: "80, 443" if trees.list_at(obj, "spec.tls") else "80",
             "Ports that the Ingress serves.",
         ),
         cols.AGE,
@@ -69,7 +69,7 @@ class Ingresses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the rules, backends, TLS settings and class name."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         if not spec.get("rules") and spec.get("defaultBackend") is None:
             detail = "either `defaultBackend` or `rules` must be specified"
             yield checks.invalid("spec", spec.get("rules"), detail)
@@ -79,7 +79,7 @@ class Ingresses(Strategy):
             if host := rule.get("host"):
                 yield from ips.not_an_address(f"{rule_field}.host", host)
                 yield from _validate_host(f"{rule_field}.host", host)
-            if rule.get("http") is not None and not trees.items(rule, "http.paths"):
+            if rule.get("http") is not None and not trees.list_at(rule, "http.paths"):
                 yield checks.required(f"{rule_field}.http.paths")
             for http_path_field, http_path in trees.indexed(
                 rule, "http.paths", base=f"{rule_field}."
@@ -98,7 +98,7 @@ class Ingresses(Strategy):
         """Validate the IPs and hostnames in status.loadBalancer."""
         if subresource != "status":
             return
-        old_ips = {entry.get("ip") for entry in trees.items(old, "status.loadBalancer.ingress")}
+        old_ips = {entry.get("ip") for entry in trees.list_at(old, "status.loadBalancer.ingress")}
         for entry_field, entry in trees.indexed(new, "status.loadBalancer.ingress"):
             ip = entry.get("ip")
             hostname = entry.get("hostname")
@@ -135,7 +135,7 @@ def _validate_http_path(field: str, http_path: Json) -> Causes:
         for suffix in _INVALID_PATH_SUFFIXES:
             if url_path.endswith(suffix):
                 yield checks.invalid(f"{field}.path", url_path, f"cannot end with '{suffix}'")
-    yield from _validate_backend(f"{field}.backend", trees.members(http_path, "backend"))
+    yield from _validate_backend(f"{field}.backend", trees.dict_at(http_path, "backend"))
 
 
 def _validate_backend(field: str, backend: Json) -> Causes:
@@ -155,8 +155,8 @@ def _validate_service_backend(field: str, service: Json) -> Causes:
     yield from checks.required_name(
         f"{field}.service.name", service.get("name"), names.dns1123_label
     )
-    port_name = trees.text(service, "port.name")
-    port_number = trees.count(service, "port.number")
+    port_name = trees.text_at(service, "port.name")
+    port_number = trees.int_at(service, "port.number")
     if port_name and port_number:
         yield checks.invalid(field, "", "cannot set both port name & port number")
     elif port_name:
@@ -209,7 +209,7 @@ class IngressClasses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the domain-prefixed controller name and the parameters reference."""
-        controller = trees.text(obj, "spec.controller")
+        controller = trees.text_at(obj, "spec.controller")
         yield from checks.at_most_bytes("spec.controller", controller, CONTROLLER_BYTES_MAX)
         yield from checks.domain_path("spec.controller", controller)
         parameters = trees.at(obj, "spec.parameters")

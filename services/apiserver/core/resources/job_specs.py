@@ -84,12 +84,12 @@ def validate_job_spec(spec: Json, field: str) -> Causes:
         yield checks.not_supported(
             f"{field}.podReplacementPolicy", replacement, allowed_replacements
         )
-    yield from validate_template(trees.members(spec, "template"), f"{field}.template")
+    yield from validate_template(trees.dict_at(spec, "template"), f"{field}.template")
     yield from _validate_restarts(spec, f"{field}.template.spec.restartPolicy")
 
 
 def _validate_restarts(spec: Json, field: str) -> Causes:
-    policy = trees.text(spec, "template.spec.restartPolicy")
+    policy = trees.text_at(spec, "template.spec.restartPolicy")
     if policy in ("", "Always"):
         yield checks.required(field, 'valid values: "OnFailure", "Never"')
     elif policy not in ("OnFailure", "Never"):
@@ -135,17 +135,17 @@ def _validate_indexed(spec: Json, field: str) -> Causes:
 
 
 def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
-    policy_rules = trees.items(policy, "rules")
+    policy_rules = trees.list_at(policy, "rules")
     if len(policy_rules) > _RULES_MAX:
         yield checks.too_many(f"{field}.rules", len(policy_rules), _RULES_MAX)
-    pod_spec = trees.members(spec, "template.spec")
+    pod_spec = trees.dict_at(spec, "template.spec")
     container_names = {
         container.get("name") for container in containers(pod_spec, "containers", "initContainers")
     }
     for rule_field, rule in trees.indexed(policy, "rules", base=f"{field}."):
         action = rule.get("action") or ""
         on_exit_codes = rule.get("onExitCodes")
-        on_pod_conditions = trees.items(rule, "onPodConditions")
+        on_pod_conditions = trees.list_at(rule, "onPodConditions")
         if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
             detail = "requires the backoffLimitPerIndex to be set"
             yield checks.invalid(f"{rule_field}.action", action, detail)
@@ -190,7 +190,7 @@ def _validate_exit_codes(on_exit_codes: Json, field: str, container_names: set[A
     if container_name is not None and container_name not in container_names:
         detail = "must be one of the container or initContainer names in the pod template"
         yield checks.invalid(f"{field}.containerName", container_name, detail)
-    exit_codes = trees.items(on_exit_codes, "values")
+    exit_codes = trees.list_at(on_exit_codes, "values")
     if not exit_codes:
         yield checks.invalid(values_field, exit_codes, "at least one value is required")
     elif len(exit_codes) > _EXIT_CODES_MAX:
@@ -207,7 +207,7 @@ def _validate_exit_codes(on_exit_codes: Json, field: str, container_names: set[A
 
 
 def _validate_success_policy(spec: Json, policy: Json, field: str) -> Causes:
-    policy_rules = trees.items(policy, "rules")
+    policy_rules = trees.list_at(policy, "rules")
     completions = spec.get("completions") or 0
     if not policy_rules:
         detail = "at least one rules must be specified when the successPolicy is specified"

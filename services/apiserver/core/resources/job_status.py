@@ -33,8 +33,8 @@ def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
     # Errors that the stored Job already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_consistency, new, old)
-    new_status = trees.members(new, "status")
-    old_status = trees.members(old, "status")
+    new_status = trees.dict_at(new, "status")
+    old_status = trees.dict_at(old, "status")
     true_types = _true_condition_types(new_status)
     old_true_types = _true_condition_types(old_status)
     became_true = true_types - old_true_types
@@ -51,8 +51,8 @@ def validate_job_status(new: Json, old: Json) -> Causes:
 
     growing_counters = ("failed",) if _is_indexed(new) else ("failed", "succeeded")
     for key in growing_counters:
-        count = trees.count(new_status, key)
-        if count < trees.count(old_status, key):
+        count = trees.int_at(new_status, key)
+        if count < trees.int_at(old_status, key):
             yield checks.invalid(f"status.{key}", count, f"cannot decrease the {key} counter")
 
     if new_status.get("completionTime") and old_status.get("completionTime"):
@@ -68,7 +68,7 @@ def validate_job_status(new: Json, old: Json) -> Causes:
 
 
 def _validate_consistency(job: Json) -> Causes:
-    status = trees.members(job, "status")
+    status = trees.dict_at(job, "status")
     for key in ("active", "succeeded", "failed", "ready", "terminating"):
         yield from checks.at_least(f"status.{key}", status.get(key), 0)
     uncounted_uids = set()
@@ -84,7 +84,7 @@ def _validate_consistency(job: Json) -> Causes:
     is_finished = not true_types.isdisjoint(_INTERIM_BY_FINAL_CONDITION)
     if is_finished:
         for key in ("active", "terminating"):
-            if (count := trees.count(status, key)) > 0:
+            if (count := trees.int_at(status, key)) > 0:
                 yield checks.invalid(f"status.{key}", count, f"{key}>0 is invalid for finished job")
         if not status.get("startTime") and not trees.at(job, "spec.suspend"):
             yield checks.required("status.startTime", "startTime is required for finished job")
@@ -92,7 +92,7 @@ def _validate_consistency(job: Json) -> Causes:
             key = "uncountedTerminatedPods"
             yield checks.invalid(f"status.{key}", status[key], "must be empty for finished job")
     yield from _validate_indexes(job, status)
-    if (ready := status.get("ready")) is not None and ready > trees.count(status, "active"):
+    if (ready := status.get("ready")) is not None and ready > trees.int_at(status, "active"):
         yield checks.invalid("status.ready", ready, "cannot set more ready pods than active")
 
 
@@ -108,7 +108,7 @@ def _validate_conditions(true_types: set[str], status: Json) -> Causes:
     elif not completion_time and "Complete" in true_types:
         yield checks.required(field, "completionTime is required for Complete jobs")
     # The texts can be compared, because both times are normalised to UTC.
-    if completion_time and completion_time < trees.text(status, "startTime"):
+    if completion_time and completion_time < trees.text_at(status, "startTime"):
         yield checks.invalid(field, completion_time, "must be equal to or after `startTime`")
     for final, interim in _INTERIM_BY_FINAL_CONDITION.items():
         if final in true_types and interim not in true_types:
@@ -117,11 +117,11 @@ def _validate_conditions(true_types: set[str], status: Json) -> Causes:
 
 
 def _validate_indexes(job: Json, status: Json) -> Causes:
-    completions = trees.count(job, "spec.completions")
+    completions = trees.int_at(job, "spec.completions")
     if _is_indexed(job):
         for key in ("completedIndexes", "failedIndexes"):
             try:
-                count_indexes(trees.text(status, key), completions)  # called only for its error
+                count_indexes(trees.text_at(status, key), completions)  # called only for its error
             except ValueError as error:
                 yield checks.invalid(f"status.{key}", status[key], f"error parsing {key}: {error}")
     elif completed := status.get("completedIndexes"):
@@ -133,14 +133,14 @@ def _validate_indexes(job: Json, status: Json) -> Causes:
 
 
 def _is_indexed(job: Json) -> bool:
-    return trees.text(job, "spec.completionMode") == INDEXED
+    return trees.text_at(job, "spec.completionMode") == INDEXED
 
 
 def _true_condition_types(status: Json) -> set[str]:
     """Return the types of the conditions whose status is True."""
-    conditions = trees.items(status, "conditions")
+    conditions = trees.list_at(status, "conditions")
     return {
-        trees.text(condition, "type")
+        trees.text_at(condition, "type")
         for condition in conditions
         if condition.get("status") == "True"
     }

@@ -45,11 +45,11 @@ _CRON_NAME_LENGTH_MAX = 52  # the jobs' names add 11 characters
 
 
 def _status_cell(job: Json) -> str:
-    job_conditions = trees.items(job, "status.conditions")
+    job_conditions = trees.list_at(job, "status.conditions")
     for type_ in ("Complete", "Failed"):
         if conditions.is_true(job_conditions, type_):
             return type_
-    if trees.text(job, "metadata.deletionTimestamp"):
+    if trees.text_at(job, "metadata.deletionTimestamp"):
         return "Terminating"
     for type_ in ("Suspended", "FailureTarget", "SuccessCriteriaMet"):
         if conditions.is_true(job_conditions, type_):
@@ -58,17 +58,17 @@ def _status_cell(job: Json) -> str:
 
 
 def _completions_cell(job: Json) -> str:
-    succeeded = trees.count(job, "status.succeeded")
+    succeeded = trees.int_at(job, "status.succeeded")
     desired = trees.at(job, "spec.completions")
     if desired is not None:
         return f"{succeeded}/{desired}"
-    parallelism = trees.count(job, "spec.parallelism")
+    parallelism = trees.int_at(job, "spec.parallelism")
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
 
 def _duration_cell(job: Json, now: datetime) -> str:
-    start_time = trees.text(job, "status.startTime")
-    completion_time = trees.text(job, "status.completionTime")
+    start_time = trees.text_at(job, "status.startTime")
+    completion_time = trees.text_at(job, "status.completionTime")
     if not start_time:
         return ""
     end = timestamps.parse(completion_time) if completion_time else now
@@ -126,7 +126,7 @@ class Jobs(Strategy):
             pod_labels.setdefault(key, value)
         workloads.default_labels(obj)  # a Job without labels gets those of its pod template
         match_labels = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
-        match_labels.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
+        match_labels.setdefault(UID_LABEL, trees.text_at(obj, "metadata.uid"))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
@@ -134,7 +134,7 @@ class Jobs(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         selector = spec.get("selector")
         pod_labels = workloads.template_labels(obj)
         if selector is not None and not spec.get("manualSelector"):
@@ -158,8 +158,8 @@ class Jobs(Strategy):
         if subresource:  # a Job's only subresource is its status
             yield from validate_job_status(new, old)
             return
-        new_spec = trees.members(new, "spec")
-        old_spec = trees.members(old, "spec")
+        new_spec = trees.dict_at(new, "spec")
+        old_spec = trees.dict_at(old, "spec")
         completions = new_spec.get("completions")
         changes_completions = completions not in (None, old_spec.get("completions"))
         if new_spec.get("completionMode") != INDEXED:
@@ -178,12 +178,12 @@ class Jobs(Strategy):
 
     def selectable_fields(self, obj: Json) -> dict[str, str]:
         """Add the `status.successful` field selector."""
-        succeeded = str(trees.count(obj, "status.succeeded"))
+        succeeded = str(trees.int_at(obj, "status.succeeded"))
         return {**super().selectable_fields(obj), "status.successful": succeeded}
 
 
 def _generated_labels(job: Json) -> dict[str, str]:
-    uid = trees.text(job, "metadata.uid")
+    uid = trees.text_at(job, "metadata.uid")
     name = trees.name_of(job)
     return {_LEGACY_UID_LABEL: uid, _LEGACY_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
@@ -203,30 +203,30 @@ def _validate_generated_labels(job: Json, selector: Json, pod_labels: Json) -> C
 
 def _validate_template_update(new_spec: Json, old_job: Json) -> Causes:
     """Allow changes to scheduling directives and resources only while the Job is suspended."""
-    template = trees.members(new_spec, "template")
-    old_template = trees.members(old_job, "spec.template")
+    template = trees.dict_at(new_spec, "template")
+    old_template = trees.dict_at(old_job, "spec.template")
     has_suspended_condition = conditions.is_true(
-        trees.items(old_job, "status.conditions"), "Suspended"
+        trees.list_at(old_job, "status.conditions"), "Suspended"
     )
     is_mutable = (
         bool(trees.at(old_job, "spec.suspend"))
-        and (has_suspended_condition or not trees.text(old_job, "status.startTime"))
-        and not trees.count(old_job, "status.active")
+        and (has_suspended_condition or not trees.text_at(old_job, "status.startTime"))
+        and not trees.int_at(old_job, "status.active")
     )
     if not is_mutable:
         yield from checks.immutable("spec.template", template, old_template)
     elif _immutable_while_suspended(template) != _immutable_while_suspended(old_template):
         field = "spec.template.spec"
-        yield checks.invalid(field, trees.members(template, "spec"), checks.IMMUTABLE)
+        yield checks.invalid(field, trees.dict_at(template, "spec"), checks.IMMUTABLE)
 
 
 def without_scheduling(template: Json) -> Json:
     """Return a pod template without its scheduling directives."""
-    spec = trees.members(template, "spec")
+    spec = trees.dict_at(template, "spec")
     keys = ("nodeSelector", "tolerations", "schedulingGates")
-    affinity = trees.without(trees.members(spec, "affinity"), "nodeAffinity")
+    affinity = trees.without(trees.dict_at(spec, "affinity"), "nodeAffinity")
     return {
-        "metadata": trees.without(trees.members(template, "metadata"), "labels", "annotations"),
+        "metadata": trees.without(trees.dict_at(template, "metadata"), "labels", "annotations"),
         "spec": {**trees.without(spec, *keys), "affinity": affinity},
     }
 
@@ -236,7 +236,8 @@ def _immutable_while_suspended(template: Json) -> Json:
     immutable: Json = without_scheduling(template)["spec"]
     for list_name in ("containers", "initContainers"):
         immutable[list_name] = [
-            trees.without(container, "resources") for container in trees.items(immutable, list_name)
+            trees.without(container, "resources")
+            for container in trees.list_at(immutable, list_name)
         ]
     return immutable
 
@@ -272,8 +273,8 @@ class CronJobs(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the schedule, time zone, policies and Job template."""
-        schedule = trees.text(obj, "spec.schedule")
-        policy = trees.text(obj, "spec.concurrencyPolicy")
+        schedule = trees.text_at(obj, "spec.schedule")
+        policy = trees.text_at(obj, "spec.concurrencyPolicy")
         if not schedule:
             yield checks.required("spec.schedule")
         else:
@@ -282,7 +283,7 @@ class CronJobs(Strategy):
         yield from workloads.require_non_negative(obj, "startingDeadlineSeconds")
         yield from _validate_time_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
         yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY_POLICIES)
-        job_spec = trees.members(obj, "spec.jobTemplate.spec")
+        job_spec = trees.dict_at(obj, "spec.jobTemplate.spec")
         job_spec_field = "spec.jobTemplate.spec"
         yield from validate_job_spec(job_spec, job_spec_field)
         if (selector := job_spec.get("selector")) is not None:

@@ -29,7 +29,7 @@ class Leases(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate leaseDurationSeconds, leaseTransitions, strategy and preferredHolder."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         duration = spec.get("leaseDurationSeconds")
         strategy = spec.get("strategy")
         if duration is not None and duration <= 0:

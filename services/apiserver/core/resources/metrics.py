@@ -98,7 +98,7 @@ def _as_quantities(usage: ResourceUsage) -> Json:
 
 def _total_usage(obj: Json, resource: str) -> str:
     """Return the usage of a resource by all containers of a pod, as a quantity."""
-    amounts = [container["usage"][resource] for container in trees.items(obj, "containers")]
+    amounts = [container["usage"][resource] for container in trees.list_at(obj, "containers")]
     total = sum(map(quantity.parse, amounts), Decimal(0))
     notation_sample = "1Ki" if resource == "memory" else "1"
     return quantity.format_like(total, notation_sample)

@@ -52,7 +52,7 @@ def _paths_by_name(container: Json, list_name: str, path_key: str) -> dict[str, 
     """Map the volume names in one of a container's lists to their paths in the container."""
     return {
         item.get("name") or "": item.get(path_key) or ""
-        for item in trees.items(container, list_name)
+        for item in trees.list_at(container, list_name)
     }
 
 

@@ -45,7 +45,7 @@ class Namespaces(Strategy):
         """Restore the old spec.finalizers, which only the `finalize` subresource may change."""
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource != "finalize":
-            keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
+            keep(trees.ensure(new, "spec"), trees.dict_at(old, "spec"), "finalizers")
 
     def unowned(self, subresource: str) -> Sequence[str]:
         """Return the fields that a write to this subresource does not claim in managedFields."""
@@ -56,7 +56,7 @@ class Namespaces(Strategy):
         return rollbacks.validate_settings(obj)
 
     def validate_create(self, obj: Json) -> Causes:
-        for finalizer in trees.items(obj, "spec.finalizers"):
+        for finalizer in trees.list_at(obj, "spec.finalizers"):
             yield from _validate_finalizer("spec.finalizers", finalizer)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -65,20 +65,20 @@ class Namespaces(Strategy):
             for path, finalizer in trees.indexed(new, "spec.finalizers"):
                 yield from _validate_finalizer(path, finalizer)
         if subresource == "status":
-            is_terminating = bool(trees.text(new, "metadata.deletionTimestamp"))
+            is_terminating = bool(trees.text_at(new, "metadata.deletionTimestamp"))
             expected = "Terminating" if is_terminating else "Active"
             state = "not empty" if is_terminating else "empty"
-            if (phase := trees.text(new, "status.phase")) != expected:
+            if (phase := trees.text_at(new, "status.phase")) != expected:
                 detail = f"may only be '{expected}' if `deletionTimestamp` is {state}"
                 yield checks.invalid("status.Phase", phase, detail)
 
     def mark_deleted(self, obj: Json) -> None:
         """Set the phase to Terminating, which blocks the creation of new objects in it."""
-        obj["status"] = {**trees.members(obj, "status"), "phase": "Terminating"}
+        obj["status"] = {**trees.dict_at(obj, "status"), "phase": "Terminating"}
 
     def blocks_removal(self, obj: Json) -> bool:
         """Return whether the namespace controller has yet to delete the contents."""
-        return bool(trees.items(obj, "spec.finalizers"))
+        return bool(trees.list_at(obj, "spec.finalizers"))
 
 
 def _validate_finalizer(field: str, name: str) -> Causes:

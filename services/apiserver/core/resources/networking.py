@@ -38,7 +38,7 @@ class NetworkPolicies(Strategy):
         cols.NAME,
         cols.computed(
             "Pod-Selector",
-            lambda obj: cols.selector_text(trees.members(obj, "spec.podSelector")),
+            lambda obj: cols.selector_text(trees.dict_at(obj, "spec.podSelector")),
             "The pods that the policy applies to.",
         ),
         cols.AGE,
@@ -59,7 +59,7 @@ class NetworkPolicies(Strategy):
                     yield from _validate_port(port_path, port)
                 for peer_path, peer in trees.indexed(rule, peers_key, base=f"{rule_path}."):
                     yield from _validate_peer(peer_path, peer)
-        policy_types = trees.items(obj, "spec.policyTypes")
+        policy_types = trees.list_at(obj, "spec.policyTypes")
         if len(policy_types) > len(_POLICY_TYPES):
             yield checks.invalid(
                 "spec.policyTypes", policy_types, "may not specify more than two policyTypes"
@@ -159,7 +159,7 @@ class IpAddresses(Strategy):
 
     def default(self, obj: Json) -> None:
         """Use generateName as the name, without a random suffix."""
-        if not trees.name_of(obj) and (prefix := trees.text(obj, "metadata.generateName")):
+        if not trees.name_of(obj) and (prefix := trees.text_at(obj, "metadata.generateName")):
             obj["metadata"]["name"] = prefix
 
     def validate(self, obj: Json) -> Causes:
@@ -178,7 +178,7 @@ class IpAddresses(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The parentRef is immutable."""
-        parent = trees.members(new, "spec.parentRef")
+        parent = trees.dict_at(new, "spec.parentRef")
         if parent != trees.at(old, "spec.parentRef"):
             parent_in_go_form = checks.with_go_names(
                 parent, Group="group", Resource="resource", Namespace="namespace", Name="name"
@@ -196,7 +196,7 @@ class ServiceCidrs(Strategy):
         cols.NAME,
         cols.computed(
             "CIDRs",
-            lambda obj: ",".join(trees.items(obj, "spec.cidrs")),
+            lambda obj: ",".join(trees.list_at(obj, "spec.cidrs")),
             "IP address ranges for Services.",
         ),
         cols.AGE,
@@ -215,7 +215,7 @@ class ServiceCidrs(Strategy):
     def validate_create(self, obj: Json) -> Causes:
         """Require one CIDR, or one per IP family."""
         field = "spec.cidrs"
-        cidrs = trees.items(obj, "spec.cidrs")
+        cidrs = trees.list_at(obj, "spec.cidrs")
         if not cidrs:
             yield checks.required(field, "at least one CIDR required")
             return
@@ -240,8 +240,8 @@ class ServiceCidrs(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing CIDRs are immutable; one of the other IP family may be added."""
         field = "spec.cidrs"
-        new_cidrs = trees.items(new, "spec.cidrs")
-        old_cidrs = trees.items(old, "spec.cidrs")
+        new_cidrs = trees.list_at(new, "spec.cidrs")
+        old_cidrs = trees.list_at(old, "spec.cidrs")
         if len(new_cidrs) < len(old_cidrs) or len(new_cidrs) > 2:
             yield checks.invalid(field, new_cidrs, checks.IMMUTABLE)
             return

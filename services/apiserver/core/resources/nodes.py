@@ -32,7 +32,7 @@ _ROLE_LABEL = "kubernetes.io/role"
 
 def _status_cell(node: Json) -> str:
     """Return the STATUS column of `kubectl get nodes`."""
-    ready = conditions.get(trees.items(node, "status.conditions"), "Ready")
+    ready = conditions.get(trees.list_at(node, "status.conditions"), "Ready")
     readiness = "Unknown"
     if ready is not None:
         readiness = "Ready" if ready.get("status") == "True" else "NotReady"
@@ -52,7 +52,7 @@ def _roles_cell(node: Json) -> str:
 
 def _address_column(type_: str) -> cols.Column:
     def first_address(node: Json) -> str:
-        for address in trees.items(node, "status.addresses"):
+        for address in trees.list_at(node, "status.addresses"):
             if address.get("type") == type_:
                 return str(address.get("address"))
         return cols.NONE
@@ -63,8 +63,8 @@ def _address_column(type_: str) -> cols.Column:
 
 
 def _kernel_cell(node: Json) -> str:
-    version = trees.text(node, "status.nodeInfo.kernelVersion") or cols.UNKNOWN
-    architecture = trees.text(node, "status.nodeInfo.architecture")
+    version = trees.text_at(node, "status.nodeInfo.kernelVersion") or cols.UNKNOWN
+    architecture = trees.text_at(node, "status.nodeInfo.architecture")
     return f"{version} ({architecture})" if architecture else version
 
 
@@ -96,10 +96,10 @@ class Nodes(Strategy):
 
     def default(self, obj: Json) -> None:
         """Sync the pod CIDR fields, round quantities, and default allocatable to capacity."""
-        _sync_pod_cidrs(trees.members(obj, "spec"))
-        status = trees.members(obj, "status")
+        _sync_pod_cidrs(trees.dict_at(obj, "spec"))
+        status = trees.dict_at(obj, "status")
         for key in ("capacity", "allocatable"):
-            for name, amount in trees.members(status, key).items():
+            for name, amount in trees.dict_at(status, key).items():
                 status[key][name] = quantity.rounded_up_to_milli(str(amount))
         if status.get("capacity") and not status.get("allocatable"):
             status["allocatable"] = dict(status["capacity"])
@@ -116,12 +116,12 @@ class Nodes(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate taints (reported under `metadata`), resource quantities and pod CIDRs."""
         yield from _validate_annotations(trees.annotations_of(obj))
-        yield from _validate_taints(trees.items(obj, "spec.taints"), "metadata.taints")
+        yield from _validate_taints(trees.list_at(obj, "spec.taints"), "metadata.taints")
         yield from _validate_resources(obj)
-        yield from _validate_features(trees.items(obj, "status.declaredFeatures"))
+        yield from _validate_features(trees.list_at(obj, "status.declaredFeatures"))
         swap_capacity = trees.at(obj, "status.nodeInfo.swap.capacity")
         yield from checks.positive("metadata.nodeSwapStatus.capacity", swap_capacity)
-        cidrs = trees.items(obj, "spec.podCIDRs")
+        cidrs = trees.list_at(obj, "spec.podCIDRs")
         for cidr_field, pod_cidr in trees.indexed(obj, "spec.podCIDRs"):
             yield from ips.cidr(cidr_field, pod_cidr)
         if len(cidrs) > 1 and not ips.are_dual(cidrs):
@@ -135,12 +135,12 @@ class Nodes(Strategy):
             field = "status.declaredFeatures"
             # Only errors that the old object lacks count, so an invalid Node stays writable.
             yield from checks.newly_invalid(
-                _validate_features, trees.items(new, field), trees.items(old, field)
+                _validate_features, trees.list_at(new, field), trees.list_at(old, field)
             )
             yield from checks.newly_invalid(
                 _validate_annotations, trees.annotations_of(new), trees.annotations_of(old)
             )
-        addresses = trees.items(new, "status.addresses")
+        addresses = trees.list_at(new, "status.addresses")
         for index, address in enumerate(addresses):
             if address in addresses[:index]:
                 in_go_form = {"Type": address.get("type"), "Address": address.get("address")}
@@ -151,7 +151,7 @@ class Nodes(Strategy):
             if old_value and old_value != new_value:
                 detail = f'node updates may not change {name_in_error} except from "" to valid'
                 yield checks.forbidden(f"spec.{key}", detail)
-        if trees.text(new, "spec.externalID") != trees.text(old, "spec.externalID"):
+        if trees.text_at(new, "spec.externalID") != trees.text_at(old, "spec.externalID"):
             yield checks.forbidden("spec.externalID", "may not be updated")
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
@@ -185,20 +185,20 @@ def _validate_features(features: list[str]) -> Causes:
 
 def _validate_resources(node: Json) -> Causes:
     for key in ("capacity", "allocatable"):
-        for name, amount in trees.members(node, f"status.{key}").items():
+        for name, amount in trees.dict_at(node, f"status.{key}").items():
             yield from validate_quantity(name, str(amount), f"status.{key}.{name}")
 
 
 def _drop_kubelet_config(new: Json, old: Json) -> None:
     """Drop the fields of the removed dynamic kubelet configuration, unless already stored."""
     for part, key in (("spec", "configSource"), ("status", "config")):
-        if key not in trees.members(old, part):
-            trees.members(new, part).pop(key, None)
+        if key not in trees.dict_at(old, part):
+            trees.dict_at(new, part).pop(key, None)
 
 
 def _sync_pod_cidrs(spec: Json) -> None:
     """Keep podCIDR and podCIDRs in sync."""
-    cidrs = trees.items(spec, "podCIDRs")
+    cidrs = trees.list_at(spec, "podCIDRs")
     if spec.get("podCIDR") and cidrs[:1] != [spec["podCIDR"]]:
         spec["podCIDRs"] = [spec["podCIDR"]]  # older clients know only podCIDR, so it wins
     elif cidrs:

@@ -92,7 +92,7 @@ class PersistentVolumes(Strategy):
         if ctx.subresource != "status":
             return
         status = new.get("status") or {}
-        old_status = trees.members(old, "status")
+        old_status = trees.dict_at(old, "status")
         old_time = old_status.get(_TRANSITION_TIME_KEY)
         client_sets_time = status.get(_TRANSITION_TIME_KEY) not in (None, old_time)
         if client_sets_time:
@@ -103,7 +103,7 @@ class PersistentVolumes(Strategy):
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the identifier formed by the iSCSI portal and the PV's name."""
-        source = trees.members(obj, "spec.iscsi")
+        source = trees.dict_at(obj, "spec.iscsi")
         field = "spec.iscsi.targetportal"
         portal = source.get("targetPortal") or ""
         yield from volume_sources.validate_iscsi_portal_length(
@@ -111,11 +111,11 @@ class PersistentVolumes(Strategy):
         )
 
     def validate(self, obj: Json) -> Causes:
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         if not spec.get("accessModes"):
             yield checks.required("spec.accessModes")
         yield from validate_access_modes(spec, "spec")
-        yield from _validate_capacity(trees.members(spec, "capacity"), "spec.capacity")
+        yield from _validate_capacity(trees.dict_at(spec, "capacity"), "spec.capacity")
         reclaim_policy = spec.get("persistentVolumeReclaimPolicy")
         yield from checks.one_of(
             "spec.persistentVolumeReclaimPolicy", reclaim_policy, _RECLAIM_POLICIES
@@ -128,7 +128,7 @@ class PersistentVolumes(Strategy):
             else:
                 yield from validate_node_selector(node_selector, selector_field)
         yield from _require_one_valid_source(spec, "spec")
-        if reclaim_policy == "Recycle" and _is_root_directory(trees.text(spec, "hostPath.path")):
+        if reclaim_policy == "Recycle" and _is_root_directory(trees.text_at(spec, "hostPath.path")):
             detail = "may not be 'recycle' for a hostPath mount of '/'"
             yield checks.forbidden("spec.persistentVolumeReclaimPolicy", detail)
         yield from validate_storage_class_name(spec, "spec.storageClassName")
@@ -150,8 +150,8 @@ class PersistentVolumes(Strategy):
         """The volume source, volumeMode and nodeAffinity are immutable."""
         if subresource:
             return
-        new_spec = trees.members(new, "spec")
-        old_spec = trees.members(old, "spec")
+        new_spec = trees.dict_at(new, "spec")
+        old_spec = trees.dict_at(old, "spec")
         new_source = _immutable_source(new_spec, old_spec=old_spec)
         old_source = _immutable_source(old_spec, old_spec=old_spec)
         if new_source != old_source:

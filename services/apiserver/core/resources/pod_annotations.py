@@ -103,7 +103,7 @@ def app_armor_overrides(annotations: Mapping[str, str], spec: Json) -> Iterator[
         return
     profile_path = "securityContext.appArmorProfile"
     for container in containers(spec):
-        annotation = annotations.get(APP_ARMOR + trees.text(container, "name"))
+        annotation = annotations.get(APP_ARMOR + trees.text_at(container, "name"))
         if annotation is None or trees.at(container, profile_path) is not None:
             continue
         profile = _parse_app_armor(annotation)
@@ -127,24 +127,24 @@ def validate_annotations_match_fields(
     """Check that seccomp and AppArmor annotations match the fields of the pod spec at `field`."""
     if not has_profiles(annotations):
         return
-    pod_context = trees.members(spec, "securityContext")
+    pod_context = trees.dict_at(spec, "securityContext")
     if well_known.POD_SECCOMP in annotations:
         profile_field = f"{field}.securityContext.seccompProfile"
-        profile = trees.members(pod_context, "seccompProfile")
+        profile = trees.dict_at(pod_context, "seccompProfile")
         yield from _require_matching_profile(
             annotations[well_known.POD_SECCOMP], profile, profile_field, "seccomp"
         )
     for container_field, container in containers_with_paths(spec, field):
-        container_context = trees.members(container, "securityContext")
+        container_context = trees.dict_at(container, "securityContext")
         name = container.get("name") or ""
         context_field = f"{container_field}.securityContext"
         if (profile_annotation := annotations.get(SECCOMP + name)) is not None:
-            profile = trees.members(container_context, "seccompProfile")
+            profile = trees.dict_at(container_context, "seccompProfile")
             yield from _require_matching_profile(
                 profile_annotation, profile, f"{context_field}.seccompProfile", "seccomp"
             )
         if (profile_annotation := annotations.get(APP_ARMOR + name)) is not None:
-            pod_profile = trees.members(pod_context, "appArmorProfile")
+            pod_profile = trees.dict_at(pod_context, "appArmorProfile")
             profile = container_context.get("appArmorProfile") or pod_profile
             yield from _require_matching_profile(
                 profile_annotation, profile, f"{context_field}.appArmorProfile", "apparmor"

@@ -59,42 +59,42 @@ class PodCertificateRequests(Strategy):
         ),
         cols.computed(
             "UnverifiedUserAnnotations",
-            lambda obj: cols.label_text(trees.members(obj, _ANNOTATIONS_PATH)),
+            lambda obj: cols.label_text(trees.dict_at(obj, _ANNOTATIONS_PATH)),
             "What the pod's author passes to the signer.",
         ),
     )
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the signer, the identity, the lifetime and the key."""
-        signer = trees.text(obj, _SIGNER_PATH)
+        signer = trees.text_at(obj, _SIGNER_PATH)
         yield from certificate_rules.signer_name(_SIGNER_PATH, signer)
         yield from certificate_rules.user_annotations(
-            _ANNOTATIONS_PATH, trees.members(obj, _ANNOTATIONS_PATH)
+            _ANNOTATIONS_PATH, trees.dict_at(obj, _ANNOTATIONS_PATH)
         )
         for identity_part in ("pod", "serviceAccount", "node"):
             name_field = f"spec.{identity_part}Name"
             uid_field = f"spec.{identity_part}UID"
             yield from checks.named(
-                name_field, trees.text(obj, name_field), names.dns1123_subdomain
+                name_field, trees.text_at(obj, name_field), names.dns1123_subdomain
             )
-            if not trees.text(obj, uid_field):
+            if not trees.text_at(obj, uid_field):
                 yield checks.invalid(uid_field, "", "must not be empty")
-            yield from checks.at_most_bytes(uid_field, trees.text(obj, uid_field), UID_BYTES_MAX)
+            yield from checks.at_most_bytes(uid_field, trees.text_at(obj, uid_field), UID_BYTES_MAX)
         lifetime_field = "spec.maxExpirationSeconds"
         limit_s = certificate_rules.lifetime_s_max(signer)
-        lifetime_s = trees.count(obj, lifetime_field)
+        lifetime_s = trees.int_at(obj, lifetime_field)
         if not LIFETIME_S_MIN <= lifetime_s <= limit_s:
             detail = f"must be in the range [{LIFETIME_S_MIN}, {limit_s}]"
             yield checks.invalid(lifetime_field, lifetime_s, detail)
-        yield from _validate_stub_request(base64.b64decode(trees.text(obj, _STUB_REQUEST_PATH)))
+        yield from _validate_stub_request(base64.b64decode(trees.text_at(obj, _STUB_REQUEST_PATH)))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The status may only change from pending to issued, denied or failed."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
-        status = trees.members(new, "status")
-        if status == trees.members(old, "status"):
+        status = trees.dict_at(new, "status")
+        if status == trees.dict_at(old, "status"):
             return
-        if errors := list(_validate_conditions(trees.items(new, _CONDITIONS_PATH))):
+        if errors := list(_validate_conditions(trees.list_at(new, _CONDITIONS_PATH))):
             yield from errors
         elif _final_state(old):
             detail = "immutable after PodCertificateRequest is issued, denied, or failed"
@@ -116,7 +116,7 @@ class PodCertificateRequests(Strategy):
 
 def _final_state(obj: Json) -> str:
     """Return the type of the only condition (Issued, Denied or Failed), or "" while pending."""
-    return next((condition["type"] for condition in trees.items(obj, _CONDITIONS_PATH)), "")
+    return next((condition["type"] for condition in trees.list_at(obj, _CONDITIONS_PATH)), "")
 
 
 def _validate_conditions(conditions: list[Json]) -> Causes:

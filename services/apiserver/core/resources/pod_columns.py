@@ -23,7 +23,7 @@ _MESSAGE_BY_TERMINAL_PHASE = {
 
 def row_conditions(pod: Json) -> list[Json]:
     """Return the Completed row condition if the pod has terminated."""
-    phase = trees.text(pod, "status.phase")
+    phase = trees.text_at(pod, "status.phase")
     if phase not in _MESSAGE_BY_TERMINAL_PHASE:
         return []
     return [
@@ -39,10 +39,10 @@ def row_conditions(pod: Json) -> list[Json]:
 def ready(pod: Json) -> str:
     """Return `ready/total` over the containers and the sidecars."""
     sidecars = _sidecar_names(pod)
-    total = len(trees.items(pod, "spec.containers")) + len(sidecars)
+    total = len(trees.list_at(pod, "spec.containers")) + len(sidecars)
     ready_count = sum(
         1
-        for container_status in trees.items(pod, "status.initContainerStatuses")
+        for container_status in trees.list_at(pod, "status.initContainerStatuses")
         if container_status.get("name") in sidecars
         and container_status.get("started")
         and container_status.get("ready")
@@ -50,7 +50,7 @@ def ready(pod: Json) -> str:
     if _is_initialized(pod):
         ready_count += sum(
             1
-            for container_status in trees.items(pod, "status.containerStatuses")
+            for container_status in trees.list_at(pod, "status.containerStatuses")
             if _is_running_and_ready(container_status)
         )
     return f"{ready_count}/{total}"
@@ -58,17 +58,17 @@ def ready(pod: Json) -> str:
 
 def status(pod: Json) -> str:
     """Return the STATUS column of `kubectl get pods`."""
-    reason = trees.text(pod, "status.reason") or trees.text(pod, "status.phase")
-    scheduled = conditions.get(trees.items(pod, "status.conditions"), "PodScheduled")
+    reason = trees.text_at(pod, "status.reason") or trees.text_at(pod, "status.phase")
+    scheduled = conditions.get(trees.list_at(pod, "status.conditions"), "PodScheduled")
     if scheduled and scheduled.get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
     reason = _init_progress_text(pod) or reason
     if _is_initialized(pod):
         reason = _reason_from_containers(pod, reason)
-    if trees.text(pod, "metadata.deletionTimestamp"):
-        if trees.text(pod, "status.reason") == "NodeLost":
+    if trees.text_at(pod, "metadata.deletionTimestamp"):
+        if trees.text_at(pod, "status.reason") == "NodeLost":
             return "Unknown"
-        if trees.text(pod, "status.phase") not in _MESSAGE_BY_TERMINAL_PHASE:
+        if trees.text_at(pod, "status.phase") not in _MESSAGE_BY_TERMINAL_PHASE:
             return "Terminating"
     return reason
 
@@ -76,19 +76,19 @@ def status(pod: Json) -> str:
 def restarts(pod: Json, now: datetime) -> str:
     """Return the restart count and the time since the last restart: `3 (5m ago)`."""
     sidecars = _sidecar_names(pod)
-    init_statuses = trees.items(pod, "status.initContainerStatuses")
+    init_statuses = trees.list_at(pod, "status.initContainerStatuses")
     if _is_initialized(pod):
         statuses = [
             container_status
             for container_status in init_statuses
             if container_status.get("name") in sidecars
         ]
-        statuses += trees.items(pod, "status.containerStatuses")
+        statuses += trees.list_at(pod, "status.containerStatuses")
     else:
         statuses = init_statuses
-    total = sum(trees.count(container_status, "restartCount") for container_status in statuses)
+    total = sum(trees.int_at(container_status, "restartCount") for container_status in statuses)
     finish_times = [
-        trees.text(container_status, "lastState.terminated.finishedAt")
+        trees.text_at(container_status, "lastState.terminated.finishedAt")
         for container_status in statuses
     ]
     last_finish_time = max(finish_times, default="")
@@ -102,7 +102,7 @@ def restarts(pod: Json, now: datetime) -> str:
 def _sidecar_names(pod: Json) -> set[str]:
     return {
         container.get("name") or ""
-        for container in trees.items(pod, "spec.initContainers")
+        for container in trees.list_at(pod, "spec.initContainers")
         if container.get("restartPolicy") == "Always"
     }
 
@@ -116,11 +116,11 @@ def _is_running_and_ready(container_status: Json) -> bool:
 
 def _init_progress_text(pod: Json) -> str:
     """Return STATUS for the first unfinished init container, or "" if all are done."""
-    statuses = trees.items(pod, "status.initContainerStatuses")
+    statuses = trees.list_at(pod, "status.initContainerStatuses")
     sidecars = _sidecar_names(pod) if statuses else ()
     for index, container_status in enumerate(statuses):
         terminated = trees.at(container_status, "state.terminated")
-        waiting_reason = trees.text(container_status, "state.waiting.reason")
+        waiting_reason = trees.text_at(container_status, "state.waiting.reason")
         if terminated is not None:
             if not terminated.get("exitCode"):
                 continue
@@ -129,13 +129,13 @@ def _init_progress_text(pod: Json) -> str:
             continue
         if waiting_reason and waiting_reason != "PodInitializing":
             return f"Init:{waiting_reason}"
-        return f"Init:{index}/{len(trees.items(pod, 'spec.initContainers'))}"
+        return f"Init:{index}/{len(trees.list_at(pod, 'spec.initContainers'))}"
     return ""
 
 
 def _is_initialized(pod: Json) -> bool:
     """Return whether the pod has been initialized, even if init containers restart later."""
-    pod_conditions = trees.items(pod, "status.conditions")
+    pod_conditions = trees.list_at(pod, "status.conditions")
     return not _init_progress_text(pod) or conditions.is_true(pod_conditions, "Initialized")
 
 
@@ -154,8 +154,8 @@ def _reason_from_containers(pod: Json, reason: str) -> str:
     """
     is_any_ready = False
     failure_reason = ""
-    for container_status in reversed(trees.items(pod, "status.containerStatuses")):
-        waiting_reason = trees.text(container_status, "state.waiting.reason")
+    for container_status in reversed(trees.list_at(pod, "status.containerStatuses")):
+        waiting_reason = trees.text_at(container_status, "state.waiting.reason")
         terminated = trees.at(container_status, "state.terminated")
         if waiting_reason:
             reason = waiting_reason
@@ -168,7 +168,7 @@ def _reason_from_containers(pod: Json, reason: str) -> str:
     if reason != "Completed":
         return reason
     # One container has completed, but others may still be running or may have failed.
-    if is_any_ready and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
+    if is_any_ready and conditions.is_true(trees.list_at(pod, "status.conditions"), "Ready"):
         return "Running"
     if failure_reason:
         return failure_reason
@@ -176,15 +176,15 @@ def _reason_from_containers(pod: Json, reason: str) -> str:
 
 
 def _ip_cell(pod: Json) -> str:
-    addresses = trees.items(pod, "status.podIPs")
+    addresses = trees.list_at(pod, "status.podIPs")
     return (addresses[0].get("ip") or cols.NONE) if addresses else cols.NONE
 
 
 def _readiness_gates_cell(pod: Json) -> str:
-    gates = trees.items(pod, "spec.readinessGates")
+    gates = trees.list_at(pod, "spec.readinessGates")
     if not gates:
         return cols.NONE
-    pod_conditions = trees.items(pod, "status.conditions")
+    pod_conditions = trees.list_at(pod, "status.conditions")
     passed = sum(
         conditions.is_true(pod_conditions, gate.get("conditionType") or "") for gate in gates
     )

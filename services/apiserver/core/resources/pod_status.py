@@ -37,8 +37,8 @@ _HEALTH_MESSAGE_BYTES_MAX = 1024
 def validate_pod_status(new: Json, old: Json) -> Causes:
     """Validate a pod status update."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
-    status = trees.members(new, "status")
-    old_status = trees.members(old, "status")
+    status = trees.dict_at(new, "status")
+    old_status = trees.dict_at(old, "status")
     for field, condition in trees.indexed(status, "conditions", base="status."):
         type_ = condition.get("type") or ""
         if type_ not in _BUILT_IN_CONDITIONS:
@@ -46,16 +46,16 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
     nominated_node = status.get("nominatedNodeName")
     if nominated_node and nominated_node != old_status.get("nominatedNodeName"):
         yield from checks.named("status.nominatedNodeName", nominated_node, names.dns1123_subdomain)
-        if trees.text(old, "spec.nodeName"):
+        if trees.text_at(old, "spec.nodeName"):
             detail = "may not be set on pods that are already bound to a node"
             yield checks.forbidden("status.nominatedNodeName", detail)
     yield from checks.immutable(
         "status.qosClass", status.get("qosClass"), old_status.get("qosClass")
     )
-    old_spec = trees.members(old, "spec")
+    old_spec = trees.dict_at(old, "spec")
     for status_list, spec_list in _SPEC_LIST_BY_STATUS_LIST.items():
         terminated_names = _permanently_terminated(
-            trees.items(old_status, status_list), old_spec, spec_list
+            trees.list_at(old_status, status_list), old_spec, spec_list
         )
         if terminated_names:
             yield from _validate_stay_terminated(status, status_list, terminated_names)
@@ -67,7 +67,7 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
 
 def _validate_consistency(pod: Json) -> Causes:
     """Validate what the status must satisfy regardless of its previous value."""
-    status = trees.members(pod, "status")
+    status = trees.dict_at(pod, "status")
     for field, status_or_condition in (
         ("status", status),
         *trees.indexed(pod, "status.conditions"),
@@ -82,12 +82,12 @@ def _validate_consistency(pod: Json) -> Causes:
                 "status.hostIPs[0].ip", first_ip or "", "must be equal to `hostIP`"
             )
     yield from _validate_claim_statuses(pod, status)
-    spec = trees.members(pod, "spec")
+    spec = trees.dict_at(pod, "spec")
     if (claim_status := status.get("extendedResourceClaimStatus")) is not None:
         yield from _validate_extended_claim(claim_status, spec)
     for status_list, spec_list in _SPEC_LIST_BY_STATUS_LIST.items():
         for field, container_status in trees.indexed(status, status_list, base="status."):
-            yield from validate_reported_user(trees.members(container_status, "user.linux"), field)
+            yield from validate_reported_user(trees.dict_at(container_status, "user.linux"), field)
             if container_status.get("allocatedResourcesStatus"):
                 yield from _validate_allocated_resources(container_status, field, spec, spec_list)
 
@@ -96,7 +96,7 @@ def _validate_claim_statuses(pod: Json, status: Json) -> Causes:
     seen_names = set()
     for field, claim_status in trees.indexed(status, "resourceClaimStatuses", base="status."):
         name = claim_status.get("name") or ""
-        spec_claims = trees.items(pod, "spec.resourceClaims")
+        spec_claims = trees.list_at(pod, "spec.resourceClaims")
         if all(name != spec_claim.get("name") for spec_claim in spec_claims):
             detail = "must match the name of an entry in `spec.resourceClaims`"
             yield checks.invalid(f"{field}.name", name, detail)
@@ -113,7 +113,7 @@ def _validate_extended_claim(claim_status: Json, spec: Json) -> Causes:
     """Validate the status of the ResourceClaim that provides a pod's extended resources."""
     field = "status.extendedResourceClaimStatus"
     requests_by_container = {
-        container.get("name"): trees.members(container, "resources.requests")
+        container.get("name"): trees.dict_at(container, "resources.requests")
         for container in containers(spec, "initContainers", "containers")
     }
     if not claim_status.get("requestMappings"):
@@ -122,7 +122,7 @@ def _validate_extended_claim(claim_status: Json, spec: Json) -> Causes:
     seen_mappings = set()
     keys = ("containerName", "resourceName", "requestName")
     for mapping_field, mapping in trees.indexed(claim_status, "requestMappings", base=f"{field}."):
-        mapped_names = tuple(trees.text(mapping, key) for key in keys)
+        mapped_names = tuple(trees.text_at(mapping, key) for key in keys)
         container, resource, request = mapped_names
         if container not in requests_by_container:
             detail = "must match the name of an entry in spec.initContainers or spec.containers"
@@ -157,7 +157,7 @@ def _validate_allocated_resources(
     for resource_field, resource in trees.indexed(
         container_status, "allocatedResourcesStatus", base=f"{field}."
     ):
-        name = trees.text(resource, "name")
+        name = trees.text_at(resource, "name")
         if spec_containers and name not in requested:
             yield checks.invalid(
                 f"{resource_field}.name", name, f"{_NOT_REQUESTED_DETAIL} or claims"
@@ -167,8 +167,8 @@ def _validate_allocated_resources(
 
 def _requested_resources(container: Json) -> list[str]:
     """Return a container's requests and claims, named as in allocatedResourcesStatus."""
-    requested = list(trees.members(container, "resources.requests"))
-    for claim in trees.items(container, "resources.claims"):
+    requested = list(trees.dict_at(container, "resources.requests"))
+    for claim in trees.list_at(container, "resources.claims"):
         # The name is `claim:CLAIM/REQUEST`, or only `claim:CLAIM` if no request is named.
         requested.append(f"claim:{claim['name']}/{claim.get('request', '')}".removesuffix("/"))
     return requested
@@ -177,14 +177,14 @@ def _requested_resources(container: Json) -> list[str]:
 def _validate_device_health(resource_status: Json, field: str) -> Causes:
     seen_ids = set()
     for device_field, device in trees.indexed(resource_status, "resources", base=f"{field}."):
-        health = trees.text(device, "health")
+        health = trees.text_at(device, "health")
         if health not in _DEVICE_HEALTH_STATES:
             yield checks.not_supported(f"{device_field}.health", health, _DEVICE_HEALTH_STATES)
         if device.get("message") == "":
             yield checks.required(f"{device_field}.message", "must be non-empty if specified")
-        elif len(trees.text(device, "message").encode()) > _HEALTH_MESSAGE_BYTES_MAX:
+        elif len(trees.text_at(device, "message").encode()) > _HEALTH_MESSAGE_BYTES_MAX:
             yield checks.too_long(f"{device_field}.message", _HEALTH_MESSAGE_BYTES_MAX)
-        resource_id = trees.text(device, "resourceID")
+        resource_id = trees.text_at(device, "resourceID")
         if resource_id in seen_ids:
             yield checks.duplicate(f"{device_field}.resourceID", resource_id)
         seen_ids.add(resource_id)
@@ -193,7 +193,7 @@ def _validate_device_health(resource_status: Json, field: str) -> Causes:
 def _permanently_terminated(statuses: Iterable[Json], spec: Json, spec_list: str) -> set[Any]:
     """Return the names of the containers that have terminated and will not restart."""
     exit_codes = {
-        status.get("name"): trees.count(status, "state.terminated.exitCode")
+        status.get("name"): trees.int_at(status, "state.terminated.exitCode")
         for status in statuses
         if trees.at(status, "state.terminated") is not None
     }
@@ -201,7 +201,7 @@ def _permanently_terminated(statuses: Iterable[Json], spec: Json, spec_list: str
         return set(exit_codes)
     if _can_restart_all(spec):
         return set()
-    by_name = {container.get("name"): container for container in trees.items(spec, spec_list)}
+    by_name = {container.get("name"): container for container in trees.list_at(spec, spec_list)}
     return {
         name for name, code in exit_codes.items() if not _may_restart(by_name.get(name), spec, code)
     }
@@ -212,7 +212,7 @@ def _can_restart_all(spec: Json) -> bool:
     return any(
         rule.get("action") == "RestartAllContainers"
         for container in containers(spec, "initContainers", "containers")
-        for rule in trees.items(container, "restartPolicyRules")
+        for rule in trees.list_at(container, "restartPolicyRules")
     )
 
 
@@ -236,7 +236,7 @@ def _validate_stay_terminated(status: Json, status_list: str, terminated_names: 
 
 def _validate_addresses(status: Json, key: str) -> Causes:
     """Validate `podIPs` or `hostIPs`: one address, or one IPv4 and one IPv6 address."""
-    addresses = trees.items(status, key)
+    addresses = trees.list_at(status, key)
     for index, entry in enumerate(addresses):
         yield from ips.address(f"status.{key}[{index}]", entry.get("ip") or "")
     if len(addresses) > 1 and not ips.are_dual(entry.get("ip") or "" for entry in addresses):

@@ -3,7 +3,7 @@
 Such a request carries a whole pod. `keep_all_but_*` first resets what the subresource may not
 change to the stored value; `keep(target, source, key)` copies one key, or its absence.
 
-`trees.members(obj, "a.b")` returns the dictionary at a path and `trees.items` the list; both are
+`trees.dict_at(obj, "a.b")` returns the dictionary at a path and `trees.list_at` the list; both are
 empty if it is missing. `checks.WHOLE` is the field path of an error about the whole pod.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
@@ -26,8 +26,8 @@ _RESIZABLE_CONTAINER_LISTS = ("containers", "initContainers")
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
     """Drop, in place, every change outside of the ephemeral containers."""
-    requested_spec = trees.members(new, "spec")
-    new["spec"] = dict(trees.members(old, "spec"))
+    requested_spec = trees.dict_at(new, "spec")
+    new["spec"] = dict(trees.dict_at(old, "spec"))
     keep(new["spec"], requested_spec, "ephemeralContainers")
     _keep_metadata(new, old)
 
@@ -37,18 +37,18 @@ def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
 
     Added, removed or reordered containers stay as they are, so that validation rejects them.
     """
-    requested_spec = trees.members(new, "spec")
-    old_spec = trees.members(old, "spec")
+    requested_spec = trees.dict_at(new, "spec")
+    old_spec = trees.dict_at(old, "spec")
     changes_container_count = any(
-        len(trees.items(requested_spec, list_name)) != len(trees.items(old_spec, list_name))
+        len(trees.list_at(requested_spec, list_name)) != len(trees.list_at(old_spec, list_name))
         for list_name in _RESIZABLE_CONTAINER_LISTS
     )
     if changes_container_count:
         return
     spec = dict(old_spec)
     for list_name in _RESIZABLE_CONTAINER_LISTS:
-        requested_containers = trees.items(requested_spec, list_name)
-        old_containers = trees.items(old_spec, list_name)
+        requested_containers = trees.list_at(requested_spec, list_name)
+        old_containers = trees.list_at(old_spec, list_name)
         requested_names = [container.get("name") for container in requested_containers]
         old_names = [container["name"] for container in old_containers]
         if requested_names != old_names:
@@ -73,9 +73,9 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
         return
     new_by_name = {
         container.get("name"): container
-        for container in trees.items(new, "spec.ephemeralContainers")
+        for container in trees.list_at(new, "spec.ephemeralContainers")
     }
-    for container in trees.items(old, "spec.ephemeralContainers"):
+    for container in trees.list_at(old, "spec.ephemeralContainers"):
         name = container["name"]
         if new_by_name.get(name) != container:
             verb = "changed" if name in new_by_name else "removed"
@@ -88,21 +88,21 @@ def validate_resize(new: Json, old: Json, *, new_qos: str, old_qos: str) -> Caus
     if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods cannot be resized")
         return
-    if trees.text(old, "spec.os.name") == "windows":
+    if trees.text_at(old, "spec.os.name") == "windows":
         yield checks.forbidden(checks.WHOLE, "windows pods cannot be resized")
         return
     if new_qos != old_qos:
         yield checks.invalid(
             "spec", old_qos, "Pod QOS Class may not change as a result of resizing"
         )
-    statuses = trees.items(old, "status.containerStatuses")
+    statuses = trees.list_at(old, "status.containerStatuses")
     running_statuses = [
         status for status in statuses if trees.at(status, "state.running") is not None
     ]
     # A node that can resize reports the resources of its running containers.
     if running_statuses and "resources" not in running_statuses[0]:
         yield checks.forbidden("spec", "Pod running on node without support for resize")
-    yield from _validate_pod_level(trees.members(new, "spec"), trees.members(old, "spec"))
+    yield from _validate_pod_level(trees.dict_at(new, "spec"), trees.dict_at(old, "spec"))
     reorder_errors = list(_require_same_containers(new, old))
     yield from reorder_errors
     if not reorder_errors:
@@ -120,8 +120,8 @@ def _validate_pod_level(new_spec: Json, old_spec: Json) -> Causes:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
         return
     for kind in ("requests", "limits"):
-        old_amounts = trees.members(old_spec, f"resources.{kind}")
-        new_amounts = trees.members(new_spec, f"resources.{kind}")
+        old_amounts = trees.dict_at(old_spec, f"resources.{kind}")
+        new_amounts = trees.dict_at(new_spec, f"resources.{kind}")
         if old_amounts.keys() - new_amounts.keys():
             detail = f"pod-level resource {kind} cannot be removed"
             yield checks.forbidden(f"spec.resources.{kind}", detail)
@@ -136,8 +136,8 @@ def _validate_pod_level(new_spec: Json, old_spec: Json) -> Causes:
 def _require_same_containers(new: Json, old: Json) -> Causes:
     for list_name in _RESIZABLE_CONTAINER_LISTS:
         path = f"spec.{list_name}"
-        new_containers = trees.items(new, path)
-        old_containers = trees.items(old, path)
+        new_containers = trees.list_at(new, path)
+        old_containers = trees.list_at(old, path)
         if len(new_containers) != len(old_containers):
             yield checks.forbidden(path, f"{list_name} may not be added or removed on resize")
             continue
@@ -150,17 +150,17 @@ def _require_same_containers(new: Json, old: Json) -> Causes:
 
 
 def _forbid_removing_resources(new: Json, old: Json, list_name: str) -> Causes:
-    old_containers = trees.items(old, f"spec.{list_name}")
+    old_containers = trees.list_at(old, f"spec.{list_name}")
     for index, (path, new_container) in enumerate(trees.indexed(new, f"spec.{list_name}")):
         for kind in ("requests", "limits"):
-            old_amounts = trees.members(old_containers[index], f"resources.{kind}")
-            if old_amounts.keys() - trees.members(new_container, f"resources.{kind}").keys():
+            old_amounts = trees.dict_at(old_containers[index], f"resources.{kind}")
+            if old_amounts.keys() - trees.dict_at(new_container, f"resources.{kind}").keys():
                 detail = f"resource {kind} cannot be removed"
                 yield checks.forbidden(f"{path}.resources.{kind}", detail)
 
 
 def _forbid_other_changes(new: Json, old: Json, list_name: str) -> Causes:
-    old_containers = trees.items(old, f"spec.{list_name}")
+    old_containers = trees.list_at(old, f"spec.{list_name}")
     for (path, new_container), old_container in zip(
         trees.indexed(new, f"spec.{list_name}"), old_containers, strict=True
     ):
@@ -176,9 +176,9 @@ def _forbid_other_changes(new: Json, old: Json, list_name: str) -> Causes:
 
 
 def _without_resizable_resources(container_or_spec: Json) -> Json:
-    resources = trees.members(container_or_spec, "resources")
+    resources = trees.dict_at(container_or_spec, "resources")
     other_amounts = {
-        kind: trees.without(trees.members(resources, kind), *_RESIZABLE_RESOURCES)
+        kind: trees.without(trees.dict_at(resources, kind), *_RESIZABLE_RESOURCES)
         for kind in ("limits", "requests")
     }
     return {**container_or_spec, "resources": {**resources, **other_amounts}}
@@ -194,4 +194,4 @@ def _with_resources_of(container: Json, requested_container: Json) -> Json:
 def _keep_metadata(new: Json, old: Json) -> None:
     """Reset the labels, annotations, finalizers, owners and deletionTimestamp to the old ones."""
     for key in OBJECT_METADATA:
-        keep(trees.ensure(new, "metadata"), trees.members(old, "metadata"), key)
+        keep(trees.ensure(new, "metadata"), trees.dict_at(old, "metadata"), key)

@@ -22,12 +22,12 @@ _IMMUTABLE_SPEC_DETAIL = (
 def validate_pod_update(new: Json, old: Json) -> Causes:
     """Forbid changes to a pod's immutable spec fields and annotations."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
-    new_spec = trees.members(new, "spec")
-    old_spec = trees.members(old, "spec")
+    new_spec = trees.dict_at(new, "spec")
+    old_spec = trees.dict_at(old, "spec")
     if new_spec == old_spec:
         return
     for list_name in ("containers", "initContainers"):
-        if len(trees.items(new_spec, list_name)) != len(trees.items(old_spec, list_name)):
+        if len(trees.list_at(new_spec, list_name)) != len(trees.list_at(old_spec, list_name)):
             detail = "pod updates may not add or remove containers"
             yield checks.forbidden(f"spec.{list_name}", detail)
             return
@@ -76,7 +76,7 @@ def _validate_tolerations(new_spec: Json, old_spec: Json) -> Causes:
         trees.without(new_toleration, "tolerationSeconds")
         for new_toleration in new_spec.get("tolerations") or ()
     ]
-    for toleration in trees.items(old_spec, "tolerations"):
+    for toleration in trees.list_at(old_spec, "tolerations"):
         if trees.without(toleration, "tolerationSeconds") not in new_tolerations:
             yield checks.forbidden(
                 "spec.tolerations",
@@ -86,7 +86,7 @@ def _validate_tolerations(new_spec: Json, old_spec: Json) -> Causes:
 
 
 def _validate_gates(new_spec: Json, old_spec: Json) -> Causes:
-    old_gates = {gate.get("name") for gate in trees.items(old_spec, "schedulingGates")}
+    old_gates = {gate.get("name") for gate in trees.list_at(old_spec, "schedulingGates")}
     for path, gate in trees.indexed(new_spec, "schedulingGates", base="spec."):
         name = gate.get("name") or ""
         if name not in old_gates:
@@ -104,8 +104,8 @@ def _validate_and_remove_node_selection(new_spec: Json, old_spec: Json) -> Cause
     if not old_selector.items() <= new_selector.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         yield checks.invalid("spec.nodeSelector", new_selector, detail)
-    new_affinity = dict(trees.members(new_spec, "affinity"))
-    old_affinity = dict(trees.members(old_spec, "affinity"))
+    new_affinity = dict(trees.dict_at(new_spec, "affinity"))
+    old_affinity = dict(trees.dict_at(old_spec, "affinity"))
     new_node_affinity = new_affinity.pop("nodeAffinity", None)
     old_node_affinity = old_affinity.pop("nodeAffinity", None)
     if new_node_affinity == old_node_affinity:
@@ -113,8 +113,8 @@ def _validate_and_remove_node_selection(new_spec: Json, old_spec: Json) -> Cause
     new_spec["affinity"] = new_affinity
     old_spec["affinity"] = old_affinity
     field = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
-    new_terms = trees.items(new_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
-    old_terms = trees.items(old_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
+    new_terms = trees.list_at(new_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
+    old_terms = trees.list_at(old_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
     if old_terms and len(old_terms) != len(new_terms):
         detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
         yield checks.invalid(field, new_terms, detail)
@@ -132,7 +132,7 @@ def _has_only_additions(new_term: Json, old_term: Json) -> bool:
         # An empty term matches no node, so any requirement would make it less strict.
         return not any(new_term.get(key) for key in keys)
     for key in keys:
-        old_requirements = trees.items(old_term, key)
-        if trees.items(new_term, key)[: len(old_requirements)] != old_requirements:
+        old_requirements = trees.list_at(old_term, key)
+        if trees.list_at(new_term, key)[: len(old_requirements)] != old_requirements:
             return False
     return True

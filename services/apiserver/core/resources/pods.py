@@ -91,7 +91,7 @@ class Pods(Strategy):
         spec = trees.ensure(obj, "spec")
         default_pod_spec(spec)
         spec.setdefault("enableServiceLinks", True)
-        if trees.count(spec, "terminationGracePeriodSeconds") < 0:
+        if trees.int_at(spec, "terminationGracePeriodSeconds") < 0:
             spec["terminationGracePeriodSeconds"] = 1
         for container in containers(spec, "initContainers", "containers"):
             if limits := (container.get("resources") or {}).get("limits"):
@@ -99,7 +99,7 @@ class Pods(Strategy):
                 for name, amount in limits.items():
                     requests.setdefault(name, amount)
             if spec.get("hostNetwork"):
-                for port in trees.items(container, "ports"):
+                for port in trees.list_at(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
         if status := obj.get("status"):
@@ -136,7 +136,7 @@ class Pods(Strategy):
         _drop_disabled_projections(spec, old_spec={}, release=ctx.release)
         self.prepare_pod_level(spec, {}, ctx)
         # As in Kubernetes, a QoS class that the client sends is kept.
-        qos = trees.text(obj, "status.qosClass") or qos_class(obj)
+        qos = trees.text_at(obj, "status.qosClass") or qos_class(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
@@ -146,20 +146,20 @@ class Pods(Strategy):
         # Copy the deprecated AppArmor annotations into the fields that replace them. This hides
         # which annotations deserve a warning, so `object_warnings.of_request` runs before it.
         for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
-            if profile and trees.text(spec, "os.name") != "windows":
+            if profile and trees.text_at(spec, "os.name") != "windows":
                 trees.ensure(container, "securityContext")["appArmorProfile"] = profile
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""
         if ctx.subresource == "resize":
             keep_all_but_resources(new, old, ctx.release)
-            self.prepare_pod_level(new["spec"], trees.members(old, "spec"), ctx)
+            self.prepare_pod_level(new["spec"], trees.dict_at(old, "spec"), ctx)
             _check_pod_level_resize(new, ctx.release)
         elif ctx.subresource == "ephemeralcontainers":
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
             spec = trees.ensure(new, "spec")
-            old_spec = trees.members(old, "spec")
+            old_spec = trees.dict_at(old, "spec")
             _keep_priority_if_omitted(spec, old_spec)
             self.prepare_pod_level(spec, old_spec, ctx)
             _drop_disabled_projections(spec, old_spec, ctx.release)
@@ -170,12 +170,12 @@ class Pods(Strategy):
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Validate the annotations, and the names of PVCs generated from the pod's name."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from validate_annotations(trees.annotations_of(obj), spec, "metadata.annotations")
         yield from validate_ephemeral_pvc_names(obj)
 
     def validate(self, obj: Json) -> Causes:
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from validate_pod_spec(spec, "spec", is_pod=True)
         if not spec.get("serviceAccountName"):
             yield from _forbid_token_projections(spec)
@@ -183,7 +183,7 @@ class Pods(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Forbid fields that may only be set later, and annotations that contradict the spec."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         if spec.get("resourceClaims") and well_known.MIRROR_POD in trees.annotations_of(obj):
             yield checks.forbidden(checks.WHOLE, "static pods do not support resource claims")
         if spec.get("ephemeralContainers"):
@@ -198,7 +198,7 @@ class Pods(Strategy):
         if subresource == "status":
             yield from validate_pod_status(new, old)
         elif subresource == "resize":
-            old_qos = trees.text(old, "status.qosClass") or qos_class(old)
+            old_qos = trees.text_at(old, "status.qosClass") or qos_class(old)
             yield from validate_resize(new, old, new_qos=qos_class(new), old_qos=old_qos)
         elif subresource == "ephemeralcontainers":
             yield from validate_ephemeral_update(new, old)
@@ -207,7 +207,7 @@ class Pods(Strategy):
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `spec.hostNetwork` and `status.podIPs` field selectors."""
-        addresses = ",".join(pod_ip.get("ip", "") for pod_ip in trees.items(obj, "status.podIPs"))
+        addresses = ",".join(pod_ip.get("ip", "") for pod_ip in trees.list_at(obj, "status.podIPs"))
         is_host_network = bool(trees.at(obj, "spec.hostNetwork"))
         return {
             **super().selectable_fields(obj),
@@ -221,20 +221,20 @@ class Pods(Strategy):
         if requested_s is None:
             requested_s = trees.at(obj, "spec.terminationGracePeriodSeconds")
         grace_s = _DEFAULT_GRACE_S if requested_s is None else int(requested_s)
-        if not trees.text(obj, "spec.nodeName"):
+        if not trees.text_at(obj, "spec.nodeName"):
             return 0
-        if trees.text(obj, "status.phase") in ("Succeeded", "Failed"):
+        if trees.text_at(obj, "status.phase") in ("Succeeded", "Failed"):
             return 0
         return grace_s if grace_s >= 0 else 1
 
 
 def check_binding(binding: Json, release: Release = DEFAULT) -> None:
     """Raise Invalid unless a v1 Binding names a node, and has metadata that a pod may have."""
-    kind = trees.text(binding, "target.kind")
+    kind = trees.text_at(binding, "target.kind")
     causes = []
     if kind not in ("", "Node"):
         causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
-    if not (node := trees.text(binding, "target.name")):
+    if not (node := trees.text_at(binding, "target.name")):
         causes.append(checks.required("target.name"))
     elif not release.disables("1.37"):
         causes += checks.named("target.name", node, names.dns1123_subdomain)
@@ -252,38 +252,38 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
     resourceVersion than the Binding.
     """
     name = trees.name_of(pod)
-    target_node = trees.text(binding, "target.name")
-    meta.check_preconditions(trees.members(binding, "metadata"), pod, PODS)
-    if trees.text(pod, "metadata.deletionTimestamp"):
+    target_node = trees.text_at(binding, "target.name")
+    meta.check_preconditions(trees.dict_at(binding, "metadata"), pod, PODS)
+    if trees.text_at(pod, "metadata.deletionTimestamp"):
         detail = f"pod {name} is being deleted, cannot be assigned to a host"
         raise errors.conflict(_BINDING_SUBRESOURCE, name, detail)
-    if current_node := trees.text(pod, "spec.nodeName"):
+    if current_node := trees.text_at(pod, "spec.nodeName"):
         raise errors.conflict(
             _BINDING_SUBRESOURCE, name, f'pod {name} is already assigned to node "{current_node}"'
         )
-    if trees.items(pod, "spec.schedulingGates"):
+    if trees.list_at(pod, "spec.schedulingGates"):
         raise errors.conflict(
             _BINDING_SUBRESOURCE, name, f"pod {name} has non-empty .spec.schedulingGates"
         )
-    metadata = {**trees.members(pod, "metadata")}
+    metadata = {**trees.dict_at(pod, "metadata")}
     copies_labels = not release.disables("PodTopologyLabelsAdmission")
     copied_keys = ("annotations", "labels") if copies_labels else ("annotations",)
     for key in copied_keys:
-        if entries := trees.members(binding, f"metadata.{key}"):
-            metadata[key] = {**trees.members(metadata, key), **entries}
-    status = {**trees.members(pod, "status")}
+        if entries := trees.dict_at(binding, f"metadata.{key}"):
+            metadata[key] = {**trees.dict_at(metadata, key), **entries}
+    status = {**trees.dict_at(pod, "status")}
     if not release.disables("ClearingNominatedNodeNameAfterBinding"):
         status.pop("nominatedNodeName", None)
     status["conditions"] = conditions.put(
-        trees.items(status, "conditions"), "PodScheduled", "True", now=now
+        trees.list_at(status, "conditions"), "PodScheduled", "True", now=now
     )
-    spec = {**trees.members(pod, "spec"), "nodeName": target_node}
+    spec = {**trees.dict_at(pod, "spec"), "nodeName": target_node}
     return {**pod, "metadata": metadata, "spec": spec, "status": status}
 
 
 def qos_class(pod: Json) -> str:
     """Return Guaranteed, Burstable or BestEffort. Kubernetes: `ComputePodQOS`."""
-    spec = trees.members(pod, "spec")
+    spec = trees.dict_at(pod, "spec")
     # Pod-level resources, if there are any, decide alone.
     resource_holders = (
         [spec]
@@ -341,10 +341,10 @@ def _drop_disabled_projections(spec: Json, old_spec: Json, release: Release) -> 
 def _feature_gated_projections(spec: Json) -> list[tuple[Json, str]]:
     """Return (source, key) for each required projection that needs a feature gate."""
     projections = []
-    for volume in trees.items(spec, "volumes"):
+    for volume in trees.list_at(spec, "volumes"):
         if "projected" not in volume:
             continue
-        for source in trees.items(volume, "projected.sources"):
+        for source in trees.list_at(volume, "projected.sources"):
             for key in ("clusterTrustBundle", "podCertificate"):
                 if key in source and not source[key].get("optional"):
                     projections.append((source, key))
@@ -368,9 +368,9 @@ def _keep_priority_if_omitted(spec: Json, old_spec: Json) -> None:
 
 def _keep_omitted_status_fields(status: Json, old_pod: Json, release: Release) -> None:
     """Copy into a status update the stored fields that its client may not know."""
-    if old_qos := trees.text(old_pod, "status.qosClass"):
+    if old_qos := trees.text_at(old_pod, "status.qosClass"):
         status.setdefault("qosClass", old_qos)
-    old_status = trees.members(old_pod, "status")
+    old_status = trees.dict_at(old_pod, "status")
     _keep_observed_generations(status, old_status)
     if not release.disables("1.37"):
         for key in _CLAIM_STATUS_KEYS:
@@ -383,8 +383,8 @@ def _keep_observed_generations(status: Json, old_status: Json) -> None:
     key = "observedGeneration"
     if not status.get(key):
         keep(status, old_status, key)
-    unmatched_old_conditions = list(trees.items(old_status, "conditions"))
-    for condition in trees.items(status, "conditions"):
+    unmatched_old_conditions = list(trees.list_at(old_status, "conditions"))
+    for condition in trees.list_at(status, "conditions"):
         old_condition = next(
             (old for old in unmatched_old_conditions if old.get("type") == condition.get("type")),
             None,
@@ -397,7 +397,7 @@ def _keep_observed_generations(status: Json, old_status: Json) -> None:
 
 def _sync_pod_ips(status: Json) -> None:
     """Keep podIP and podIPs in sync; podIP wins if they disagree."""
-    pod_ips = trees.items(status, "podIPs")
+    pod_ips = trees.list_at(status, "podIPs")
     first_of_pod_ips = pod_ips[0].get("ip") if pod_ips else None
     if (pod_ip := status.get("podIP")) and pod_ip != first_of_pod_ips:
         status["podIPs"] = [{"ip": pod_ip}]

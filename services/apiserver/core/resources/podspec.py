@@ -41,7 +41,7 @@ def default_pod_spec(spec: Json) -> None:
         resources = container.get("resources")
         if resources:
             round_resources(resources)
-    for volume in trees.items(spec, "volumes"):
+    for volume in trees.list_at(spec, "volumes"):
         lacks_source = volume.keys() <= _NAME_ONLY
         if lacks_source:
             volume["emptyDir"] = {}
@@ -92,7 +92,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     )
     yield from checks.required_one_of(f"{field}.dnsPolicy", spec.get("dnsPolicy"), dns.POLICIES)
     if "nodeSelector" in spec:
-        yield from checks.labels(f"{field}.nodeSelector", trees.members(spec, "nodeSelector"))
+        yield from checks.labels(f"{field}.nodeSelector", trees.dict_at(spec, "nodeSelector"))
     yield from security.validate_pod_security(spec, field)
     if "affinity" in spec:
         yield from scheduling.validate_affinity(spec["affinity"], f"{field}.affinity")
@@ -131,7 +131,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
 def validate_template(template: Json, field: str) -> Causes:
     """Validate the pod template at `field`."""
     annotations = trees.annotations_of(template)
-    spec = trees.members(template, "spec")
+    spec = trees.dict_at(template, "spec")
     yield from checks.labels(f"{field}.labels", trees.labels_of(template))
     yield from checks.annotation_keys(f"{field}.annotations", annotations)
     yield from validate_annotations(annotations, spec, f"{field}.annotations")

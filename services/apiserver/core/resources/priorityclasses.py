@@ -44,7 +44,7 @@ class PriorityClasses(Strategy):
     def validate_create(self, obj: Json) -> Causes:
         """Reserve the `system-` prefix and the highest values for the system classes."""
         name = trees.name_of(obj)
-        value = trees.count(obj, "value")
+        value = trees.int_at(obj, "value")
         if name.startswith(_SYSTEM_PREFIX):
             if fault := _system_class_error(name, value, is_default=bool(obj.get("globalDefault"))):
                 detail = (
@@ -61,7 +61,7 @@ class PriorityClasses(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The value and preemptionPolicy are immutable."""
-        if trees.count(new, "value") != trees.count(old, "value"):
+        if trees.int_at(new, "value") != trees.int_at(old, "value"):
             yield checks.forbidden("value", "may not be changed in an update.")
         key = "preemptionPolicy"
         yield from checks.immutable(key, new.get(key), old.get(key))

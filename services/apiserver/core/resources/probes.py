@@ -133,6 +133,6 @@ def _validate_action(action_key: str, action: Json, field: str, sleep_s_max: int
         yield from validate_port_reference(action.get("port"), f"{field}.port")
     if action_key == "httpGet":
         yield from checks.one_of(f"{field}.scheme", action.get("scheme"), _SCHEMES)
-        for header in trees.items(action, "httpHeaders"):
+        for header in trees.list_at(action, "httpHeaders"):
             name = header.get("name") or ""
             yield from checks.named(f"{field}.httpHeaders", name, names.http_header_name)

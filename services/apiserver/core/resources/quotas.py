@@ -82,7 +82,7 @@ class LimitRanges(Strategy):
         The field `default` falls back to `max`. `defaultRequest` falls back to `default`, then
         `min`.
         """
-        for item in trees.items(obj, "spec.limits"):
+        for item in trees.list_at(obj, "spec.limits"):
             if item.get("type") != "Container":
                 continue
             for missing_key, fallback_key in (
@@ -90,7 +90,7 @@ class LimitRanges(Strategy):
                 ("defaultRequest", "default"),
                 ("defaultRequest", "min"),
             ):
-                for name, amount in trees.members(item, fallback_key).items():
+                for name, amount in trees.dict_at(item, fallback_key).items():
                     trees.ensure(item, missing_key).setdefault(name, amount)
 
     def validate(self, obj: Json) -> Causes:
@@ -129,7 +129,7 @@ def _validate_resource_names(item: Json, type_: str, field: str) -> Causes:
         else validate_resource_name
     )
     for key in (*_BOUND_KEYS, *_DEFAULT_KEYS, _RATIO_KEY):
-        quantities = trees.members(item, key)
+        quantities = trees.dict_at(item, key)
         if quantities and type_ == "Pod" and key in _DEFAULT_KEYS:
             detail = "may not be specified when `type` is 'Pod'"
             yield checks.forbidden(f"{field}.{key}", detail)
@@ -141,7 +141,7 @@ def _validate_resource_names(item: Json, type_: str, field: str) -> Causes:
 def _validate_item_consistency(field: str, item: Json) -> Causes:
     """Require the quantities of each resource in an item of a LimitRange to be consistent."""
     quantities_by_key = {
-        key: trees.members(item, key) for key in (*_BOUND_KEYS, *_DEFAULT_KEYS, _RATIO_KEY)
+        key: trees.dict_at(item, key) for key in (*_BOUND_KEYS, *_DEFAULT_KEYS, _RATIO_KEY)
     }
     if item.get("type") == "Pod":
         # A Pod item may have no defaults, which `_validate_resource_names` has reported.
@@ -221,8 +221,8 @@ def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | 
 
 def _usage_cell(obj: Json, *, shows_limits: bool) -> str:
     """Format the `limits.*` quotas, or all others, for `kubectl get`: "cpu: 1/4, pods: 2/10"."""
-    hard = trees.members(obj, "status.hard")
-    used = trees.members(obj, "status.used")
+    hard = trees.dict_at(obj, "status.hard")
+    used = trees.dict_at(obj, "status.used")
     return ", ".join(
         f"{name}: {used.get(name, '0')}/{amount}"
         for name, amount in sorted(hard.items())
@@ -252,12 +252,12 @@ class ResourceQuotas(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the resources and quantities, and require scopes that can track them."""
-        hard = trees.members(obj, "spec.hard")
+        hard = trees.dict_at(obj, "spec.hard")
         yield from _validate_quota_amounts("spec.hard", hard)
-        scopes = trees.items(obj, "spec.scopes")
+        scopes = trees.list_at(obj, "spec.scopes")
         yield from _validate_scopes(scopes, sorted(hard))
         yield from _validate_scope_selector(
-            trees.members(obj, "spec.scopeSelector"), scopes, sorted(hard)
+            trees.dict_at(obj, "spec.scopeSelector"), scopes, sorted(hard)
         )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -265,11 +265,11 @@ class ResourceQuotas(Strategy):
         if subresource == "status":
             for key in ("hard", "used"):
                 yield from _validate_quota_amounts(
-                    f"status.{key}", trees.members(new, f"status.{key}")
+                    f"status.{key}", trees.dict_at(new, f"status.{key}")
                 )
             return
-        new_scopes = trees.items(new, "spec.scopes")
-        old_scopes = trees.items(old, "spec.scopes")
+        new_scopes = trees.list_at(new, "spec.scopes")
+        old_scopes = trees.list_at(old, "spec.scopes")
         if set(new_scopes) != set(old_scopes):
             yield checks.invalid("spec.scopes", new_scopes, checks.IMMUTABLE)
 
@@ -307,11 +307,11 @@ def _validate_scopes(scopes: list[Any], resources: Iterable[str]) -> Causes:
 
 def _validate_scope_selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Causes:
     field = "spec.scopeSelector.matchExpressions"
-    expressions = trees.items(selector, "matchExpressions")
+    expressions = trees.list_at(selector, "matchExpressions")
     for expression in expressions:
         scope = expression.get("scopeName") or ""
         operator = expression.get("operator") or ""
-        values = trees.items(expression, "values")
+        values = trees.list_at(expression, "values")
         if scope not in _TRACKED_RESOURCES_BY_SCOPE:
             yield checks.invalid(f"{field}.scopeName", scope, "unsupported scope")
         if not _can_track(scope, resources):

@@ -76,7 +76,7 @@ class ClusterRoles(Roles):
         """Validate the rules and the aggregationRule."""
         yield from super().validate(obj)
         selectors_path = "aggregationRule.clusterRoleSelectors"
-        if obj.get("aggregationRule") is not None and not trees.items(obj, selectors_path):
+        if obj.get("aggregationRule") is not None and not trees.list_at(obj, selectors_path):
             detail = "at least one clusterRoleSelector required if aggregationRule is non-nil"
             yield checks.required(selectors_path, detail)
         for path, selector in trees.indexed(obj, selectors_path):
@@ -90,7 +90,7 @@ def _subjects_column(kind: str) -> cols.Column:
 
     def cell(binding: Json) -> str:
         matching = [
-            subject for subject in trees.items(binding, "subjects") if subject.get("kind") == kind
+            subject for subject in trees.list_at(binding, "subjects") if subject.get("kind") == kind
         ]
         if kind == "ServiceAccount":
             return ", ".join(
@@ -111,7 +111,9 @@ class Bindings(Strategy):
         cols.NAME,
         cols.computed(
             "Role",
-            lambda obj: f"{trees.text(obj, 'roleRef.kind')}/{trees.text(obj, 'roleRef.name')}",
+            lambda obj: (
+                f"{trees.text_at(obj, 'roleRef.kind')}/{trees.text_at(obj, 'roleRef.name')}"
+            ),
             "The role that the binding grants.",
         ),
         cols.AGE,
@@ -125,13 +127,13 @@ class Bindings(Strategy):
         role_ref = obj.get("roleRef")
         if isinstance(role_ref, dict) and not role_ref.get("apiGroup"):
             role_ref["apiGroup"] = GROUP
-        for subject in trees.items(obj, "subjects"):
+        for subject in trees.list_at(obj, "subjects"):
             if subject.get("kind") in _USER_AND_GROUP_KINDS and not subject.get("apiGroup"):
                 subject["apiGroup"] = GROUP
 
     def validate(self, obj: Json) -> Causes:
         """Validate the roleRef and the subjects."""
-        role_ref = trees.members(obj, "roleRef")
+        role_ref = trees.dict_at(obj, "roleRef")
         is_namespaced = bool(trees.namespace_of(obj))
         role_kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
         if role_ref.get("apiGroup") != GROUP:
@@ -144,7 +146,7 @@ class Bindings(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The roleRef is immutable."""
-        role_ref = trees.members(new, "roleRef")
+        role_ref = trees.dict_at(new, "roleRef")
         if role_ref != old.get("roleRef"):
             # Kubernetes' message shows the fields under their Go names.
             value = checks.with_go_names(role_ref, APIGroup="apiGroup", Kind="kind", Name="name")

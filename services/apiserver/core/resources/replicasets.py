@@ -63,7 +63,7 @@ class ReplicationControllers(Strategy):
         *ReplicaSets.columns[:-1],  # all but its Selector column
         cols.computed(
             "Selector",
-            lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
+            lambda obj: cols.label_text(trees.dict_at(obj, "spec.selector")),
             "Label selector for the managed pods.",
             wide=True,
         ),
@@ -83,7 +83,7 @@ class ReplicationControllers(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.require_non_negative(obj, "minReadySeconds")
-        selector = trees.members(obj, "spec.selector")
+        selector = trees.dict_at(obj, "spec.selector")
         pod_labels = workloads.template_labels(obj)
         if not selector:
             yield checks.required("spec.selector")
@@ -104,13 +104,13 @@ class ReplicationControllers(Strategy):
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `status.replicas` field selector."""
-        replicas = str(trees.count(obj, "status.replicas"))
+        replicas = str(trees.int_at(obj, "status.replicas"))
         return {**super().selectable_fields(obj), "status.replicas": replicas}
 
 
 def _validate_status(obj: Json) -> Causes:
     counts = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
-    status = trees.members(obj, "status")
+    status = trees.dict_at(obj, "status")
     yield from workloads.validate_status_counts(
         status, *counts, ready_name_in_error="readyReplicas"
     )

@@ -1,7 +1,7 @@
 """The resource requests and limits of containers and pods.
 
 Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages.
-Validators yield `Causes`, which are field errors. `trees.members` and `trees.items` return the dict
+Validators yield `Causes`, which are field errors. `trees.dict_at` and `trees.list_at` return the dict
 or list at a dotted path, or an empty one. `trees.indexed` yields a list's items with their paths.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
@@ -70,8 +70,8 @@ def pod_resources(spec: Json, *, derives_limits: bool = False) -> Any:
     resources = spec.get("resources")
     if not resources:
         return resources
-    limits = trees.members(resources, "limits")
-    requests = trees.members(resources, "requests")
+    limits = trees.dict_at(resources, "limits")
+    requests = trees.dict_at(resources, "requests")
     total_limits = _formatted_totals(spec, "limits") if limits or requests else {}
     unrequested = total_limits.keys() - requests.keys()
     hugepage_limits = {name: total_limits[name] for name in unrequested if _is_hugepages(name)}
@@ -105,7 +105,7 @@ def pod_resources(spec: Json, *, derives_limits: bool = False) -> Any:
 
 def _is_limited_in_all_containers(spec: Json, name: str) -> bool:
     return all(
-        name in trees.members(container, "resources.limits") for container in containers(spec)
+        name in trees.dict_at(container, "resources.limits") for container in containers(spec)
     )
 
 
@@ -113,7 +113,7 @@ def _formatted_totals(spec: Json, kind: str) -> dict[str, str]:
     """Return the containers' totals, each in the notation of the first container that has it."""
     notations: Json = {}
     for container in containers(spec, "containers", "initContainers"):
-        for name, amount in trees.members(container, f"resources.{kind}").items():
+        for name, amount in trees.dict_at(container, f"resources.{kind}").items():
             notations.setdefault(name, amount)
     totals = _numeric_totals(spec, kind)
     return {name: quantity.format_like(total, notations[name]) for name, total in totals.items()}
@@ -125,7 +125,7 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
     field = f"{field}.resources"
     if not isinstance(resources, dict):
         return
-    if trees.text(spec, "os.name") == "windows":
+    if trees.text_at(spec, "os.name") == "windows":
         yield checks.forbidden(field, "may not be set for a windows pod")
         return
     if resources.get("claims") is not None:
@@ -133,7 +133,7 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         yield checks.forbidden(f"{field}.claims", detail)
     yield from _validate_limits_and_requests(resources, field, is_pod_level=True)
     pod_claim_names = {
-        claim["name"] for claim in trees.items(spec, "resourceClaims") if claim.get("name")
+        claim["name"] for claim in trees.list_at(spec, "resourceClaims") if claim.get("name")
     }
     yield from _validate_claims(resources, f"{field}.claims", pod_claim_names)
     yield from _require_covering_totals(
@@ -145,9 +145,9 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         if _is_hugepages(name)
     }
     yield from _require_covering_totals(resources, "limits", hugepage_limits, field)
-    pod_limits = trees.members(resources, "limits")
+    pod_limits = trees.dict_at(resources, "limits")
     for container_field, container in trees.indexed(spec, "containers", base=f"{field}."):
-        for name, limit in trees.members(container, "resources.limits").items():
+        for name, limit in trees.dict_at(container, "resources.limits").items():
             if name in pod_limits and quantity.parse(limit) > quantity.parse(pod_limits[name]):
                 detail = f"must be less than or equal to pod limits of {pod_limits[name]}"
                 yield checks.invalid(f"{container_field}[{name}].limits", str(limit), detail)
@@ -157,7 +157,7 @@ def validate_resize_policy(container: Json, field: str, pod_restart_policy: str)
     """Validate a container's resizePolicy against the pod's restartPolicy."""
     field = f"{field}.resizePolicy"
     seen_names = set()
-    for index, policy in enumerate(trees.items(container, "resizePolicy")):
+    for index, policy in enumerate(trees.list_at(container, "resizePolicy")):
         name = policy.get("resourceName") or ""
         resize_restart_policy = policy.get("restartPolicy") or ""
         if name in seen_names:
@@ -215,8 +215,8 @@ def is_extended(name: str) -> bool:
 
 
 def _validate_limits_and_requests(resources: Json, field: str, *, is_pod_level: bool) -> Causes:
-    limits = trees.members(resources, "limits")
-    requests = trees.members(resources, "requests")
+    limits = trees.dict_at(resources, "limits")
+    requests = trees.dict_at(resources, "requests")
     if _has_only_valid_cpu_and_memory(limits, requests):  # a fast path for the usual case
         return
     for name, amount in limits.items():
@@ -339,7 +339,7 @@ def _require_covering_totals(
     resources: Json, kind: str, totals: Mapping[str, Decimal], field: str
 ) -> Causes:
     """Require that each pod-level request or limit covers the containers' total."""
-    pod_level = trees.members(resources, kind)
+    pod_level = trees.dict_at(resources, kind)
     for name, total in totals.items():
         if name in pod_level and total > quantity.parse(pod_level[name]):
             total_text = quantity.format_like(total, pod_level[name])
@@ -355,7 +355,7 @@ def _numeric_totals(spec: Json, kind: str) -> dict[str, Decimal]:
     """
     long_running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
-    for container in trees.items(spec, "initContainers"):
+    for container in trees.list_at(spec, "initContainers"):
         is_sidecar = container.get("restartPolicy") == "Always"
         during_init = dict(long_running)
         _add_amounts(during_init, _parsed_amounts(container, kind))
@@ -363,7 +363,7 @@ def _numeric_totals(spec: Json, kind: str) -> dict[str, Decimal]:
             long_running = during_init
         for name, amount in during_init.items():
             peak[name] = max(peak.get(name, amount), amount)
-    for container in trees.items(spec, "containers"):
+    for container in trees.list_at(spec, "containers"):
         _add_amounts(long_running, _parsed_amounts(container, kind))
     for name, amount in long_running.items():
         peak[name] = max(peak.get(name, amount), amount)
@@ -371,7 +371,7 @@ def _numeric_totals(spec: Json, kind: str) -> dict[str, Decimal]:
 
 
 def _parsed_amounts(container: Json, kind: str) -> dict[str, Decimal]:
-    quantities = trees.members(container, f"resources.{kind}")
+    quantities = trees.dict_at(container, f"resources.{kind}")
     return {name: quantity.parse(amount) for name, amount in quantities.items()}
 
 

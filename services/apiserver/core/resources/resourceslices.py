@@ -73,9 +73,9 @@ class ResourceSlices(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the driver, pool, node selection and uniquely named devices."""
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         yield from checks.driver("spec.driver", spec.get("driver") or "")
-        pool = trees.members(spec, "pool")
+        pool = trees.dict_at(spec, "pool")
         yield from device_rules.validate_pool_name("spec.pool.name", pool.get("name") or "")
         slice_count = pool.get("resourceSliceCount") or 0
         generation = pool.get("generation") or 0
@@ -87,9 +87,9 @@ class ResourceSlices(Strategy):
             detail = "must be greater than or equal to zero"
             yield checks.invalid("spec.pool.generation", generation, detail)
         yield from _require_one_node_selection(spec)
-        devices = trees.items(spec, "devices")
+        devices = trees.list_at(spec, "devices")
         yield from device_amounts.counter_sets(
-            "spec.sharedCounters", trees.items(spec, "sharedCounters")
+            "spec.sharedCounters", trees.list_at(spec, "sharedCounters")
         )
         if devices and spec.get("sharedCounters"):
             yield checks.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed")
@@ -134,7 +134,7 @@ def _require_one_node_selection(spec: Json) -> Causes:
     for key in ("allNodes", "perDeviceNodeSelection"):
         if spec.get(key) is False:
             yield checks.invalid(f"spec.{key}", False, "must be either unset or set to true")
-    terms = trees.items(spec, "nodeSelector.nodeSelectorTerms")
+    terms = trees.list_at(spec, "nodeSelector.nodeSelectorTerms")
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         field = "spec.nodeSelector.nodeSelectorTerms"
         yield checks.invalid(field, terms, "must have exactly one node selector term")
@@ -155,8 +155,8 @@ def _quoted_set_keys(spec_or_device: Json, keys: tuple[str, ...]) -> list[str]:
 
 def _validate_device(path: str, device: Json, *, selects_nodes_per_device: bool) -> Causes:
     yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label)
-    attributes = trees.members(device, "attributes")
-    capacity = trees.members(device, "capacity")
+    attributes = trees.dict_at(device, "attributes")
+    capacity = trees.dict_at(device, "capacity")
     total = len(attributes) + len(capacity)
     if total > ATTRIBUTES_MAX:
         detail = f"the total number of attributes and capacities must not exceed {ATTRIBUTES_MAX}"
@@ -168,11 +168,11 @@ def _validate_device(path: str, device: Json, *, selects_nodes_per_device: bool)
     for name, value in capacity.items():
         yield from device_rules.validate_attribute_name(f"{path}.capacity", name)
         yield from device_amounts.capacity(f"{path}.capacity[{name}]", value, is_shared=is_shared)
-    taints = trees.items(device, "taints")
+    taints = trees.list_at(device, "taints")
     yield from device_rules.validate_list(
         f"{path}.taints", taints, device_rules.validate_taint, items_max=TAINTS_MAX
     )
-    consumed = trees.items(device, "consumesCounters")
+    consumed = trees.list_at(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
     yield from device_rules.validate_binding_conditions(path, device)
     set_keys = _quoted_set_keys(device, _DEVICE_NODE_SELECTION_KEYS)
@@ -208,6 +208,6 @@ def _validate_attribute(field: str, value_by_type: Mapping[str, Any]) -> Causes:
 
 
 def _default_taint_times(obj: Json, ctx: Context) -> None:
-    for device in trees.items(obj, "spec.devices"):
-        for taint in trees.items(device, "taints"):
+    for device in trees.list_at(obj, "spec.devices"):
+        for taint in trees.list_at(device, "taints"):
             taint.setdefault("timeAdded", timestamps.format(ctx.now))

@@ -80,7 +80,7 @@ class Workloads(Strategy):
         state = _after_client_write(old_state, new, old, writer)
         if state != old_state:
             new["metadata"]["annotations"][STATE] = state.encode()
-            new["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
+            new["metadata"]["generation"] = trees.int_at(old, "metadata.generation") + 1
 
     def validate_metadata(self, obj: Json) -> Causes:
         return validate_settings(obj)
@@ -125,8 +125,8 @@ def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> 
     last_rollback = state.last
     if last_rollback is None:
         return state
-    old_spec = trees.members(old, "spec")
-    new_spec = trees.members(new, "spec")
+    old_spec = trees.dict_at(old, "spec")
+    new_spec = trees.dict_at(new, "spec")
     changes_template = old_spec.get("template") != new_spec.get("template")
     # A write by the field manager that defines the containers counts even if it changes nothing.
     writes_template = changes_template or rollback_ownership.names_containers(new, writer)
@@ -136,11 +136,11 @@ def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> 
         return replace(
             state, rejected=(), last=replace(last_rollback, acknowledged=True, generation=0)
         )
-    is_restore_pending = last_rollback.generation == trees.count(old, "metadata.generation")
+    is_restore_pending = last_rollback.generation == trees.int_at(old, "metadata.generation")
     if is_restore_pending and not changes_template:
         # Carry the controller's permission over to the new generation, so that this unrelated
         # write does not cancel the rollback.
-        generation = trees.count(new, "metadata.generation")
+        generation = trees.int_at(new, "metadata.generation")
         return replace(state, last=replace(last_rollback, generation=generation))
     if not changes_template and old_spec.get("replicas") != new_spec.get("replicas"):
         return state  # an HPA may scale at any time, so this acknowledges nothing
@@ -151,4 +151,4 @@ def _has_rejected_template(state: State, obj: Json) -> bool:
     """Return whether a workload has the pod template that was rolled back."""
     from pybernetes.api.core_v1 import PodTemplateSpec  # nothing else here needs the types
 
-    return state.rejects(msgspec.convert(trees.members(obj, "spec.template"), PodTemplateSpec))
+    return state.rejects(msgspec.convert(trees.dict_at(obj, "spec.template"), PodTemplateSpec))

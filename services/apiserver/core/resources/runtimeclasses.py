@@ -28,12 +28,12 @@ class RuntimeClasses(Strategy):
         """Validate the handler, overhead and scheduling."""
         yield from checks.named("handler", obj.get("handler"), names.dns1123_label)
         if obj.get("overhead") is not None:
-            limits = trees.members(obj, "overhead.podFixed")
+            limits = trees.dict_at(obj, "overhead.podFixed")
             yield from validate_resources({"limits": limits}, "overhead", claims=())
         yield from checks.labels(
-            "scheduling.nodeSelector", trees.members(obj, "scheduling.nodeSelector")
+            "scheduling.nodeSelector", trees.dict_at(obj, "scheduling.nodeSelector")
         )
-        tolerations = trees.items(obj, "scheduling.tolerations")
+        tolerations = trees.list_at(obj, "scheduling.tolerations")
         for path, toleration in trees.indexed(obj, "scheduling.tolerations"):
             yield from validate_toleration(toleration, path)
         seen: list[Json] = []

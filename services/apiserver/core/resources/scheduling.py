@@ -1,7 +1,7 @@
 """Validation of pod affinity, topology spread constraints, tolerations and scheduling gates.
 
 Each validator yields its field errors (`Causes`). `field` is the path of the validated value, for
-messages. `trees.members` and `trees.items` return a nested object or list, which is empty if it is
+messages. `trees.dict_at` and `trees.list_at` return a nested object or list, which is empty if it is
 missing. `trees.indexed` returns a list's items with their paths, such as `spec.tolerations[0]`.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateAffinity,
@@ -40,23 +40,23 @@ _NO_SELECTOR_DETAIL = "must not be specified when labelSelector is not set"
 
 def validate_affinity(affinity: Any, field: str) -> Causes:
     """Validate a pod's affinity, if set."""
-    node_affinity = trees.members(affinity, "nodeAffinity")
+    node_affinity = trees.dict_at(affinity, "nodeAffinity")
     node_field = f"{field}.nodeAffinity"
     if (selector := node_affinity.get(REQUIRED)) is not None:
         yield from validate_node_selector(selector, f"{node_field}.{REQUIRED}")
     for term_field, term in trees.indexed(node_affinity, PREFERRED, base=f"{node_field}."):
         yield from _validate_weight(term, term_field)
-        preference = trees.members(term, "preference")
+        preference = trees.dict_at(term, "preference")
         yield from _validate_node_term(
             preference, f"{term_field}.preference", requires_label_values=False
         )
     for kind in ("podAffinity", "podAntiAffinity"):
-        pod_affinity = trees.members(affinity, kind)
+        pod_affinity = trees.dict_at(affinity, kind)
         for term_field, term in trees.indexed(pod_affinity, REQUIRED, base=f"{field}.{kind}."):
             yield from _validate_pod_term(term, term_field)
         for term_field, term in trees.indexed(pod_affinity, PREFERRED, base=f"{field}.{kind}."):
             yield from _validate_weight(term, term_field)
-            pod_term = trees.members(term, "podAffinityTerm")
+            pod_term = trees.dict_at(term, "podAffinityTerm")
             yield from _validate_pod_term(pod_term, f"{term_field}.podAffinityTerm")
 
 
@@ -71,7 +71,7 @@ def validate_node_selector(selector: Json, field: str) -> Causes:
 
 def validate_topology_spread(spec: Json, field: str) -> Causes:
     """Validate a pod's topologySpreadConstraints."""
-    constraints = trees.items(spec, "topologySpreadConstraints")
+    constraints = trees.list_at(spec, "topologySpreadConstraints")
     keys_and_actions = [
         (constraint.get("topologyKey"), constraint.get("whenUnsatisfiable"))
         for constraint in constraints
@@ -123,7 +123,7 @@ def parse_list_annotation(json_text: str, spec_type: str, key: str) -> list[Json
     for problem in normalise(scheme.load().types[spec_type], spec):
         if problem.code != "unknown":
             raise ValueError(problem.message)
-    return trees.items(spec, key)
+    return trees.list_at(spec, key)
 
 
 def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
@@ -166,17 +166,17 @@ def validate_scheduling_gates(spec: Json, field: str) -> Causes:
 
 def merge_label_keys(spec: Json, pod_labels: Mapping[str, str], release: Release) -> None:
     """Merge matchLabelKeys and mismatchLabelKeys into a new pod's label selectors, in place."""
-    for constraint in trees.items(spec, "topologySpreadConstraints"):
+    for constraint in trees.list_at(spec, "topologySpreadConstraints"):
         if not release.disables("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
             _merge_into_selector(constraint, pod_labels)
     if not spec.get("affinity"):
         return
     for kind in ("podAffinity", "podAntiAffinity"):
-        pod_affinity = trees.members(spec, f"affinity.{kind}")
-        for term in trees.items(pod_affinity, REQUIRED):
+        pod_affinity = trees.dict_at(spec, f"affinity.{kind}")
+        for term in trees.list_at(pod_affinity, REQUIRED):
             _merge_into_selector(term, pod_labels)
-        for term in trees.items(pod_affinity, PREFERRED):
-            _merge_into_selector(trees.members(term, "podAffinityTerm"), pod_labels)
+        for term in trees.list_at(pod_affinity, PREFERRED):
+            _merge_into_selector(trees.dict_at(term, "podAffinityTerm"), pod_labels)
 
 
 def _merge_into_selector(term: Json, pod_labels: Mapping[str, str]) -> None:
@@ -191,7 +191,7 @@ def _merge_into_selector(term: Json, pod_labels: Mapping[str, str]) -> None:
         ]
         if new_expressions:
             selector["matchExpressions"] = [
-                *trees.items(selector, "matchExpressions"),
+                *trees.list_at(selector, "matchExpressions"),
                 *new_expressions,
             ]
 
@@ -205,7 +205,7 @@ def _validate_weight(term: Json, field: str) -> Causes:
 def _validate_node_term(term: Json, field: str, *, requires_label_values: bool) -> Causes:
     """Validate a NodeSelectorTerm."""
     for expression_field, expression in trees.indexed(term, "matchExpressions", base=f"{field}."):
-        values = trees.items(expression, "values")
+        values = trees.list_at(expression, "values")
         if expression.get("operator") in ("Gt", "Lt"):
             if len(values) != 1:
                 detail = "must be specified single value when `operator` is 'Lt' or 'Gt'"
@@ -229,7 +229,7 @@ def _validate_node_field_selector(expression: Json, field: str) -> Causes:
     key = expression.get("key") or ""
     if operator not in ("In", "NotIn"):
         yield checks.invalid(f"{field}.operator", operator, "not a valid selector operator")
-    elif len(trees.items(expression, "values")) != 1:
+    elif len(trees.list_at(expression, "values")) != 1:
         detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
         yield checks.required(f"{field}.values", detail)
     if key != "metadata.name":
@@ -242,7 +242,7 @@ def _validate_node_field_selector(expression: Json, field: str) -> Causes:
 def _validate_pod_term(term: Json, field: str) -> Causes:
     for key in ("labelSelector", "namespaceSelector"):
         yield from checks.label_selector(f"{field}.{key}", term.get(key))
-    for namespace in trees.items(term, "namespaces"):
+    for namespace in trees.list_at(term, "namespaces"):
         yield from checks.named(f"{field}.namespace", namespace, names.dns1123_label)
     yield from _validate_label_keys(term, field)
     if not term.get("topologyKey"):
@@ -253,8 +253,8 @@ def _validate_pod_term(term: Json, field: str) -> Causes:
 def _validate_label_keys(term: Json, field: str) -> Causes:
     """Validate matchLabelKeys and mismatchLabelKeys, which must not overlap with the selector."""
     selector = term.get("labelSelector")
-    match_keys = trees.items(term, "matchLabelKeys")
-    mismatch_keys = trees.items(term, "mismatchLabelKeys")
+    match_keys = trees.list_at(term, "matchLabelKeys")
+    mismatch_keys = trees.list_at(term, "mismatchLabelKeys")
     for list_name, keys in (("matchLabelKeys", match_keys), ("mismatchLabelKeys", mismatch_keys)):
         if keys and selector is None:
             yield checks.forbidden(f"{field}.{list_name}", _NO_SELECTOR_DETAIL)
@@ -276,8 +276,8 @@ def _validate_label_keys(term: Json, field: str) -> Causes:
 
 def _repeated_keys(selector: Any) -> Iterator[str]:
     """Yield the keys that a selector has more than one requirement for."""
-    seen = set(trees.members(selector, "matchLabels"))
-    for expression in trees.items(selector, "matchExpressions"):
+    seen = set(trees.dict_at(selector, "matchLabels"))
+    for expression in trees.list_at(selector, "matchExpressions"):
         key = expression.get("key") or ""
         if key in seen:
             yield key

@@ -87,7 +87,7 @@ def validate_container_security(context: Any, field: str, *, host_users: bool) -
         prefix = "cannot set `allowPrivilegeEscalation` to false and "
         if context.get("privileged"):
             yield checks.invalid(field, context, prefix + "`privileged` to true")
-        if "CAP_SYS_ADMIN" in trees.items(context, "capabilities.add"):
+        if "CAP_SYS_ADMIN" in trees.list_at(context, "capabilities.add"):
             yield checks.invalid(field, context, prefix + "`capabilities.Add` CAP_SYS_ADMIN")
     yield from validate_windows_options(context.get("windowsOptions"), f"{field}.windowsOptions")
     yield from validate_app_armor(context.get("appArmorProfile"), f"{field}.appArmorProfile")
@@ -95,7 +95,7 @@ def validate_container_security(context: Any, field: str, *, host_users: bool) -
 
 def validate_pod_security(spec: Json, field: str) -> Causes:
     """Validate the securityContext of the pod spec at `field`."""
-    context = trees.members(spec, "securityContext")
+    context = trees.dict_at(spec, "securityContext")
     field = f"{field}.securityContext"
     if context:
         yield from _validate_ids(context, field, "fsGroup", "runAsUser", "runAsGroup")
@@ -142,7 +142,7 @@ def validate_os(spec: Json, field: str) -> Causes:
     """Forbid the fields that the pod's `os.name` does not support."""
     if not isinstance(spec.get("os"), dict):
         return
-    os_name = trees.text(spec, "os.name")
+    os_name = trees.text_at(spec, "os.name")
     if not os_name:
         yield checks.required(f"{field}.os.name", "cannot be empty")
     elif os_name not in _OPERATING_SYSTEMS:
@@ -179,7 +179,7 @@ def validate_reported_user(user: Json, field: str) -> Causes:
 
 def _container_contexts(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
     for container_field, container in containers_with_paths(spec, field):
-        yield f"{container_field}.securityContext", trees.members(container, "securityContext")
+        yield f"{container_field}.securityContext", trees.dict_at(container, "securityContext")
 
 
 def _validate_ids(context: Json, field: str, *keys: str) -> Causes:
@@ -241,7 +241,7 @@ def validate_app_armor(profile: Any, field: str) -> Causes:
 
 def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
     seen_names: set[str] = set()
-    for index, sysctl in enumerate(trees.items(context, "sysctls")):
+    for index, sysctl in enumerate(trees.list_at(context, "sysctls")):
         name = sysctl.get("name") or ""
         name_field = f"{field}[{index}].name"
         if not name:

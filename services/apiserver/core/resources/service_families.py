@@ -27,7 +27,7 @@ def default_ip_families(service: Json, old: Json, cluster_families: Sequence[str
     changes no family setting passes, even if the cluster's families have changed.
     """
     spec = trees.ensure(service, "spec")
-    old_spec = trees.members(old, "spec")
+    old_spec = trees.dict_at(old, "spec")
     if type_of(service) == "ExternalName":
         return
     if old and _family_settings(service) == _family_settings(old):
@@ -51,13 +51,13 @@ def default_ip_families(service: Json, old: Json, cluster_families: Sequence[str
         if family not in available:
             yield checks.invalid(path, family, "not configured on this cluster")
     # The requested families come first, then the other available ones.
-    families = [*dict.fromkeys((*trees.items(spec, "ipFamilies"), *available))]
+    families = [*dict.fromkeys((*trees.list_at(spec, "ipFamilies"), *available))]
     spec["ipFamilies"] = families[:1] if policy == "SingleStack" else families
 
 
 def _family_settings(service: Json) -> tuple[object, ...]:
     """Return all that decides a Service's IP families, to tell whether an update changes it."""
-    spec = trees.members(service, "spec")
+    spec = trees.dict_at(service, "spec")
     values = map(spec.get, ("type", "ipFamilyPolicy", "clusterIP", *_DUAL_STACK_FIELDS))
     prefers_dual_stack = spec.get("ipFamilyPolicy") == "PreferDualStack"
     allows_any_family = is_headless(service) and not spec.get("selector")
@@ -71,8 +71,8 @@ def _fit_to_policy(spec: Json, old_spec: Json) -> Causes:
     """
     policy = spec["ipFamilyPolicy"]
     for key, (singular, plural) in _DUAL_STACK_FIELDS.items():
-        values = trees.items(spec, key)
-        old_values = trees.items(old_spec, key)
+        values = trees.list_at(spec, key)
+        old_values = trees.list_at(old_spec, key)
         if policy != "SingleStack":
             if 0 < len(values) < len(old_values):
                 detail = f"must be 'SingleStack' to release the secondary {singular}"
@@ -86,9 +86,9 @@ def _fit_to_policy(spec: Json, old_spec: Json) -> Causes:
 
 def _infer_families(spec: Json, cluster_families: Sequence[str]) -> Causes:
     """Add the families of the requested cluster IPs to ipFamilies, if the cluster has them."""
-    addresses = trees.items(spec, "clusterIPs")
+    addresses = trees.list_at(spec, "clusterIPs")
     for index, family in enumerate(filter(None, map(ips.family, addresses))):
-        families = trees.items(spec, "ipFamilies")
+        families = trees.list_at(spec, "ipFamilies")
         if index < len(families):  # the spec already names a family for this address
             continue
         if family in cluster_families:

@@ -33,24 +33,24 @@ _IMMUTABLE_ONCE_SET_DETAIL = "may not change once set"
 
 def type_of(service: Json) -> str:
     """Return spec.type, with its default."""
-    return trees.text(service, "spec.type") or "ClusterIP"
+    return trees.text_at(service, "spec.type") or "ClusterIP"
 
 
 def is_headless(service: Json) -> bool:
     """Return whether the Service is headless (`clusterIP: None`)."""
-    return trees.items(service, "spec.clusterIPs") == [HEADLESS]
+    return trees.list_at(service, "spec.clusterIPs") == [HEADLESS]
 
 
 def is_externally_accessible(service: Json) -> bool:
     """Return whether the service can be reached from outside the cluster."""
     service_type = type_of(service)
-    has_addresses = bool(trees.items(service, "spec.externalIPs"))
+    has_addresses = bool(trees.list_at(service, "spec.externalIPs"))
     return service_type in WITH_NODE_PORTS or (service_type == "ClusterIP" and has_addresses)
 
 
 def has_health_port(service: Json) -> bool:
     """Return whether the Service needs a healthCheckNodePort."""
-    is_local = trees.text(service, "spec.externalTrafficPolicy") == "Local"
+    is_local = trees.text_at(service, "spec.externalTrafficPolicy") == "Local"
     return is_local and type_of(service) == "LoadBalancer"
 
 
@@ -66,7 +66,7 @@ def validate_topology_annotations(service: Json) -> Causes:
 
 def validate_service(service: Json) -> Causes:
     """Validate a Service's spec."""
-    spec = trees.members(service, "spec")
+    spec = trees.dict_at(service, "spec")
     service_type = type_of(service)
     if not spec.get("ports") and not is_headless(service) and service_type != "ExternalName":
         yield checks.required("spec.ports")
@@ -76,7 +76,7 @@ def validate_service(service: Json) -> Causes:
     elif service_type == "ExternalName":
         yield from _validate_external_name(spec)
     yield from _validate_ports(spec)
-    yield from checks.labels("spec.selector", trees.members(spec, "selector"))
+    yield from checks.labels("spec.selector", trees.dict_at(spec, "selector"))
     yield from _validate_affinity(spec)
     if service_type != "ExternalName":
         yield from validate_cluster_ips(spec)
@@ -100,7 +100,7 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     are_headless = (is_headless(new), is_headless(old))
     involves_external_name = "ExternalName" in service_types
     # Old and new addresses are compared only if the new ones have no errors of their own.
-    if not involves_external_name and not any(validate_cluster_ips(trees.members(new, "spec"))):
+    if not involves_external_name and not any(validate_cluster_ips(trees.dict_at(new, "spec"))):
         if not all(are_headless):
             yield from _validate_dual_stack_update(new, old, "clusterIPs")
         if not any(are_headless):
@@ -110,15 +110,15 @@ def validate_service_update(new: Json, old: Json) -> Causes:
         if class_name != trees.at(old, "spec.loadBalancerClass"):
             yield checks.invalid("spec.loadBalancerClass", class_name, _IMMUTABLE_ONCE_SET_DETAIL)
     if has_health_port(new) and has_health_port(old):
-        port = trees.count(new, "spec.healthCheckNodePort")
-        if port != trees.count(old, "spec.healthCheckNodePort"):
+        port = trees.int_at(new, "spec.healthCheckNodePort")
+        if port != trees.int_at(old, "spec.healthCheckNodePort"):
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
 
 
 def validate_balancer_status(service: Json) -> Causes:
     """Validate status.loadBalancer."""
     ingress_field = "status.loadBalancer.ingress"
-    entries = trees.items(service, ingress_field)
+    entries = trees.list_at(service, ingress_field)
     if entries and type_of(service) != "LoadBalancer":
         yield checks.forbidden(ingress_field, "may only be used when `spec.type` is 'LoadBalancer'")
         return
@@ -150,7 +150,7 @@ def _validate_external_name(spec: Json) -> Causes:
 
 def _validate_ports(spec: Json) -> Causes:
     seen_names: set[str] = set()
-    has_multiple_ports = len(trees.items(spec, "ports")) > 1
+    has_multiple_ports = len(trees.list_at(spec, "ports")) > 1
     for field, port in trees.indexed(spec, "ports", base="spec."):
         name = port.get("name") or ""
         number = port.get("port") or 0
@@ -182,8 +182,8 @@ def validate_cluster_ips(spec: Json) -> Causes:
     """Validate the cluster IPs and IP families against each other."""
     field = "spec.clusterIPs"
     cluster_ip = spec.get("clusterIP") or ""
-    cluster_ips = trees.items(spec, "clusterIPs")
-    families = trees.items(spec, "ipFamilies")
+    cluster_ips = trees.list_at(spec, "clusterIPs")
+    families = trees.list_at(spec, "ipFamilies")
     if cluster_ip and not cluster_ips:
         yield checks.required(field)
     elif cluster_ip and cluster_ips[0] != cluster_ip:
@@ -256,7 +256,7 @@ def _validate_port_numbers(spec: Json, service_type: str) -> Causes:
 
 def _validate_source_ranges(service: Json, service_type: str) -> Causes:
     """Validate loadBalancerSourceRanges or, if there are none, the older annotation."""
-    source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
+    source_ranges = trees.list_at(service, "spec.loadBalancerSourceRanges")
     annotation = trees.annotations_of(service).get(well_known.SOURCE_RANGES)
     if source_ranges:
         field = "spec.LoadBalancerSourceRanges"
@@ -285,7 +285,7 @@ def _validate_balancer(spec: Json, service_type: str) -> Causes:
 
 
 def _validate_traffic(service: Json) -> Causes:
-    spec = trees.members(service, "spec")
+    spec = trees.dict_at(service, "spec")
     external_policy = spec.get("externalTrafficPolicy")
     health_port = spec.get("healthCheckNodePort")
     if is_externally_accessible(service):
@@ -316,8 +316,8 @@ def _validate_dual_stack_update(
 ) -> Causes:
     """Forbid changing clusterIPs or ipFamilies, except to add or release the secondary value."""
     field = f"spec.{key}"
-    new_values = trees.items(new, field)
-    old_values = trees.items(old, field)
+    new_values = trees.list_at(new, field)
+    old_values = trees.list_at(old, field)
     if len(new_values) == len(old_values):
         for index, old_value in enumerate(old_values):
             if old_value != new_values[index]:
@@ -331,5 +331,5 @@ def _validate_dual_stack_update(
         yield checks.invalid(f"{field}[0]", new_values, "primary clusterIP can not be unset")
     if old_values and new_values and new_values[0] != old_values[0]:
         yield checks.invalid(
-            f"{field}[0]", trees.items(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET_DETAIL
+            f"{field}[0]", trees.list_at(new, "spec.clusterIPs"), _IMMUTABLE_ONCE_SET_DETAIL
         )

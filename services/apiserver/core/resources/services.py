@@ -36,7 +36,9 @@ SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 
 def needs_cluster_ip(service: Json) -> bool:
     """Return whether the Service has a cluster IP: it is neither headless nor ExternalName."""
-    return type_of(service) != "ExternalName" and trees.text(service, "spec.clusterIP") != HEADLESS
+    return (
+        type_of(service) != "ExternalName" and trees.text_at(service, "spec.clusterIP") != HEADLESS
+    )
 
 
 def needs_node_ports(service: Json) -> bool:
@@ -57,29 +59,33 @@ def set_cluster_ip(service: Json, *addresses: str) -> None:
 def ports_without_node_port(service: Json) -> Iterator[Json]:
     """Yield the ports that still need a node port; the caller sets `nodePort` in them."""
     if needs_node_ports(service):
-        yield from (port for port in trees.items(service, "spec.ports") if not port.get("nodePort"))
+        yield from (
+            port for port in trees.list_at(service, "spec.ports") if not port.get("nodePort")
+        )
 
 
 def node_ports(service: Json) -> list[int]:
     """Return the node ports that a Service has or requests."""
-    return [port["nodePort"] for port in trees.items(service, "spec.ports") if port.get("nodePort")]
+    return [
+        port["nodePort"] for port in trees.list_at(service, "spec.ports") if port.get("nodePort")
+    ]
 
 
 def health_port(service: Json | None) -> int:
     """Return the healthCheckNodePort, or 0 if it is not allocated."""
-    return trees.count(service, "spec.healthCheckNodePort")
+    return trees.int_at(service, "spec.healthCheckNodePort")
 
 
 def _external_ip_cell(service: Json) -> str:
     """Return the EXTERNAL-IP column of `kubectl get services`."""
     service_type = type_of(service)
-    external_ips = trees.items(service, "spec.externalIPs")
+    external_ips = trees.list_at(service, "spec.externalIPs")
     if service_type in ("ClusterIP", "NodePort"):
         return ",".join(external_ips) or cols.NONE
     if service_type == "ExternalName":
-        return trees.text(service, "spec.externalName")
+        return trees.text_at(service, "spec.externalName")
     if service_type == "LoadBalancer":
-        ingress = trees.items(service, "status.loadBalancer.ingress")
+        ingress = trees.list_at(service, "status.loadBalancer.ingress")
         ingress_addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
         return ",".join([*sorted(ingress_addresses - {""}), *external_ips]) or "<pending>"
     return cols.UNKNOWN
@@ -88,15 +94,15 @@ def _external_ip_cell(service: Json) -> str:
 def _ports_cell(service: Json) -> str:
     """Return the PORT(S) column of `kubectl get services`."""
     texts = []
-    for port in trees.items(service, "spec.ports"):
+    for port in trees.list_at(service, "spec.ports"):
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         texts.append(f"{port.get('port', 0)}{node_port}/{port.get('protocol') or 'TCP'}")
     return ",".join(texts) or cols.NONE
 
 
 def _cluster_ip_cell(service: Json) -> str:
-    addresses = trees.items(service, "spec.clusterIPs")
-    return addresses[0] if addresses else trees.text(service, "spec.clusterIP") or cols.NONE
+    addresses = trees.list_at(service, "spec.clusterIPs")
+    return addresses[0] if addresses else trees.text_at(service, "spec.clusterIP") or cols.NONE
 
 
 class Services(Strategy):
@@ -117,7 +123,7 @@ class Services(Strategy):
         cols.AGE,
         cols.computed(
             "Selector",
-            lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
+            lambda obj: cols.label_text(trees.dict_at(obj, "spec.selector")),
             "Label selector for the Service's pods.",
             wide=True,
         ),
@@ -127,7 +133,7 @@ class Services(Strategy):
         """Default target ports, session affinity and the type-dependent fields."""
         spec = trees.ensure(obj, "spec")
         service_type = type_of(obj)
-        for port in trees.items(spec, "ports"):
+        for port in trees.list_at(spec, "ports"):
             if port.get("targetPort") in (None, "", 0) and port.get("port"):
                 port["targetPort"] = port["port"]
         if spec.get("sessionAffinity") == "ClientIP":
@@ -141,7 +147,7 @@ class Services(Strategy):
             spec.setdefault("internalTrafficPolicy", "Cluster")
         if service_type == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
-            for entry in trees.items(obj, "status.loadBalancer.ingress"):
+            for entry in trees.list_at(obj, "status.loadBalancer.ingress"):
                 if entry.get("ip"):
                     entry.setdefault("ipMode", "VIP")
 
@@ -160,7 +166,7 @@ class Services(Strategy):
         if ctx.subresource:
             return
         spec = trees.ensure(new, "spec")
-        old_spec = trees.members(old, "spec")
+        old_spec = trees.dict_at(old, "spec")
         if type_of(new) != "ExternalName" and type_of(old) != "ExternalName":
             for key in ("clusterIP", "clusterIPs"):
                 if not spec.get(key):
@@ -196,7 +202,7 @@ class Services(Strategy):
 def _drop_fields_of_old_type(new: Json, old: Json) -> None:
     """Drop the fields that only the old type used, unless the update changes them."""
     spec = trees.ensure(new, "spec")
-    old_spec = trees.members(old, "spec")
+    old_spec = trees.dict_at(old, "spec")
     new_type = type_of(new)
     old_type = type_of(old)
     obsolete_keys: list[str] = []
@@ -206,7 +212,7 @@ def _drop_fields_of_old_type(new: Json, old: Json) -> None:
         obsolete_keys += ["ipFamilies", "ipFamilyPolicy"]
     adds_no_node_ports = set(node_ports(new)) <= set(node_ports(old))
     if old_type in WITH_NODE_PORTS and new_type not in WITH_NODE_PORTS and adds_no_node_ports:
-        for port in trees.items(new, "spec.ports"):
+        for port in trees.list_at(new, "spec.ports"):
             port.pop("nodePort", None)
     if has_health_port(old) and not has_health_port(new):
         obsolete_keys.append("healthCheckNodePort")
@@ -224,7 +230,7 @@ def _drop_unused_internal_policy(service: Json) -> None:
 
     Differs: Kubernetes stores the field, and hides it on reads.
     """
-    spec = trees.members(service, "spec")
+    spec = trees.dict_at(service, "spec")
     if type_of(service) == "ExternalName" and spec.get("internalTrafficPolicy") in TRAFFIC_POLICIES:
         del spec["internalTrafficPolicy"]
 
@@ -234,7 +240,7 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
     if spec.get("clusterIP") == old_spec.get("clusterIP"):
         if not spec.get("clusterIPs"):
             keep(spec, old_spec, "clusterIPs")
-    elif trees.items(spec, "clusterIPs") == trees.items(old_spec, "clusterIPs"):
+    elif trees.list_at(spec, "clusterIPs") == trees.list_at(old_spec, "clusterIPs"):
         # The client has changed only clusterIP, so clusterIPs follows it.
         spec.pop("clusterIPs", None)
         if spec.get("clusterIP"):
@@ -253,7 +259,7 @@ def _default_families_or_raise(service: Json, old: Json, ctx: Context) -> None:
 def _keep_node_ports(new: Json, old: Json) -> None:
     """Fill in each missing node port from the old port of the same name."""
     old_node_port_by_name = {
-        port.get("name"): port.get("nodePort") for port in trees.items(old, "spec.ports")
+        port.get("name"): port.get("nodePort") for port in trees.list_at(old, "spec.ports")
     }
     requested_node_ports = set(node_ports(new))
     for port in ports_without_node_port(new):

@@ -20,7 +20,7 @@ def _health_field(member: str) -> Callable[[Json], str]:
     """Return a function that reads one field of a component's Healthy condition."""
 
     def cell(component: Json) -> str:
-        condition = conditions.get(trees.items(component, "conditions"), "Healthy")
+        condition = conditions.get(trees.list_at(component, "conditions"), "Healthy")
         return (condition or {}).get(member) or ""
 
     return cell
@@ -50,7 +50,7 @@ class ServiceAccounts(Strategy):
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Keep only the name of each Secret reference, since the namespace is implied."""
-        for secret in trees.items(obj, "secrets"):
+        for secret in trees.list_at(obj, "secrets"):
             for key in [key for key in secret if key != "name"]:
                 del secret[key]
 
@@ -72,7 +72,7 @@ class PodTemplates(Strategy):
         ),
         cols.computed(
             "Pod Labels",
-            lambda obj: cols.label_text(trees.members(obj, "template.metadata.labels")),
+            lambda obj: cols.label_text(trees.dict_at(obj, "template.metadata.labels")),
             "Labels of the pods.",
         ),
     )
@@ -82,4 +82,4 @@ class PodTemplates(Strategy):
         default_template(obj, "template.spec")
 
     def validate(self, obj: Json) -> Causes:
-        yield from validate_template(trees.members(obj, "template"), "template")
+        yield from validate_template(trees.dict_at(obj, "template"), "template")

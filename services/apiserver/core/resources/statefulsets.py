@@ -1,7 +1,7 @@
 """apps/v1 StatefulSet, DaemonSet and ControllerRevision.
 
 Each class is the `Strategy` of one kind: its defaults, its validation and its columns for
-`kubectl get`. Objects are plain JSON. `trees.members` and `trees.items` read the dict or list at a
+`kubectl get`. Objects are plain JSON. `trees.dict_at` and `trees.list_at` read the dict or list at a
 dotted path (empty if it is missing), and `trees.ensure` returns a child dict, adding it if needed.
 
 Source: Kubernetes pkg/registry/apps/{statefulset,daemonset,controllerrevision}.
@@ -71,20 +71,20 @@ class StatefulSets(Workloads):
             trees.ensure(update_strategy, "rollingUpdate")
         if update_strategy["type"] == "RollingUpdate" and "rollingUpdate" in update_strategy:
             update_strategy["rollingUpdate"].setdefault("partition", 0)
-        for pvc_template in trees.items(spec, "volumeClaimTemplates"):
+        for pvc_template in trees.list_at(spec, "volumeClaimTemplates"):
             pvc_template |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         retention = trees.ensure(spec, "persistentVolumeClaimRetentionPolicy")
         retention.setdefault("whenDeleted", "Retain")
         retention.setdefault("whenScaled", "Retain")
 
     def validate(self, obj: Json) -> Causes:
-        spec = trees.members(obj, "spec")
+        spec = trees.dict_at(obj, "spec")
         policy = spec.get("podManagementPolicy") or ""
         if policy not in _POD_MANAGEMENT_POLICIES:
             detail = "must be 'OrderedReady' or 'Parallel'"
             yield checks.invalid("spec.podManagementPolicy", policy, detail)
-        yield from _validate_statefulset_update_strategy(trees.members(spec, "updateStrategy"))
-        retention = trees.members(spec, "persistentVolumeClaimRetentionPolicy")
+        yield from _validate_statefulset_update_strategy(trees.dict_at(spec, "updateStrategy"))
+        retention = trees.dict_at(spec, "persistentVolumeClaimRetentionPolicy")
         for key in ("whenDeleted", "whenScaled"):
             if retention.get(key) not in _PVC_RETENTION_POLICIES:
                 path = f"spec.persistentVolumeClaimRetentionPolicy.{key}"
@@ -99,28 +99,28 @@ class StatefulSets(Workloads):
         # Require restartPolicy Always and no deadline. The call above checks that only if the
         # selector is valid, but a StatefulSet needs the check in either case.
         yield from workloads.validate_long_running(
-            trees.members(spec, "template"), kind_in_error="StatefulSet"
+            trees.dict_at(spec, "template"), kind_in_error="StatefulSet"
         )
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
-        if name := trees.text(obj, "spec.serviceName"):
+        if name := trees.text_at(obj, "spec.serviceName"):
             yield from checks.named("spec.serviceName", name, names.dns1123_label)
         for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
-            yield from validate_claim_spec(trees.members(pvc_template, "spec"), f"{path}.spec")
+            yield from validate_claim_spec(trees.dict_at(pvc_template, "spec"), f"{path}.spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
         if subresource == "status":
             counts = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
-            status = trees.members(new, "status")
+            status = trees.dict_at(new, "status")
             yield from workloads.validate_status_counts(
                 status, *counts, ready_name_in_error="status.readyReplicas"
             )
             yield from workloads.validate_collision_count(new, old)
             return
-        new_immutable_part = trees.without(trees.members(new, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
-        old_immutable_part = trees.without(trees.members(old, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
+        new_immutable_part = trees.without(trees.dict_at(new, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
+        old_immutable_part = trees.without(trees.dict_at(old, "spec"), *_STATEFULSET_MUTABLE_FIELDS)
         if new_immutable_part != old_immutable_part:
             fields_text = ", ".join(f"'{name}'" for name in _STATEFULSET_MUTABLE_FIELDS[:-1])
             yield checks.forbidden(
@@ -156,11 +156,11 @@ def _with_effective_template(obj: Json) -> Json:
 
     The volumeClaimTemplates become volumes; hostname and subdomain are dropped.
     """
-    spec = trees.members(obj, "spec")
-    template = trees.members(obj, "spec.template")
-    pod_spec = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
+    spec = trees.dict_at(obj, "spec")
+    template = trees.dict_at(obj, "spec.template")
+    pod_spec = trees.without(trees.dict_at(template, "spec"), "hostname", "subdomain")
     pvc_names = [
-        trees.name_of(pvc_template) for pvc_template in trees.items(spec, "volumeClaimTemplates")
+        trees.name_of(pvc_template) for pvc_template in trees.list_at(spec, "volumeClaimTemplates")
     ]
     if pvc_names:
         pvc_volumes = [
@@ -169,7 +169,7 @@ def _with_effective_template(obj: Json) -> Json:
         ]
         other_volumes = [
             volume
-            for volume in trees.items(pod_spec, "volumes")
+            for volume in trees.list_at(pod_spec, "volumes")
             if volume.get("name") not in pvc_names
         ]
         pod_spec["volumes"] = [*pvc_volumes, *other_volumes]
@@ -191,7 +191,7 @@ class DaemonSets(Workloads):
         cols.number("Available", "status.numberAvailable"),
         cols.computed(
             "Node Selector",
-            lambda obj: cols.label_text(trees.members(obj, "spec.template.spec.nodeSelector")),
+            lambda obj: cols.label_text(trees.dict_at(obj, "spec.template.spec.nodeSelector")),
             "Labels of the nodes that run the pods.",
         ),
         cols.AGE,
@@ -236,11 +236,11 @@ class DaemonSets(Workloads):
             yield workloads.selector_mismatch(obj)
         if selector is not None:
             yield from workloads.forbid_empty_selector(selector, kind_in_error="daemonset")
-        template = trees.members(obj, "spec.template")
+        template = trees.dict_at(obj, "spec.template")
         yield from validate_template(template, "spec.template")
         yield from workloads.validate_long_running(template, kind_in_error="DaemonSet")
         yield from workloads.require_non_negative(obj, "minReadySeconds")
-        yield from _validate_daemonset_update_strategy(trees.members(obj, "spec.updateStrategy"))
+        yield from _validate_daemonset_update_strategy(trees.dict_at(obj, "spec.updateStrategy"))
         yield from workloads.require_non_negative(obj, "revisionHistoryLimit")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:

@@ -41,7 +41,7 @@ class StorageVersionMigrations(Strategy):
         cols.computed(
             "Resource",
             lambda obj: errors.qualified(
-                trees.text(obj, _GROUP_PATH), trees.text(obj, _RESOURCE_PATH)
+                trees.text_at(obj, _GROUP_PATH), trees.text_at(obj, _RESOURCE_PATH)
             ),
             "The resource to migrate.",
         ),
@@ -54,27 +54,27 @@ class StorageVersionMigrations(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the names of the resource and its group."""
-        if not trees.text(obj, _RESOURCE_PATH):
+        if not trees.text_at(obj, _RESOURCE_PATH):
             yield checks.required(_RESOURCE_PATH, "resource is required to be set")
         for field, rule in (
             (_RESOURCE_PATH, names.dns1035_label),
             (_GROUP_PATH, names.dns1123_subdomain),
         ):
-            name = trees.text(obj, field)
+            name = trees.text_at(obj, field)
             if name and (messages := rule(name)):
                 yield checks.invalid(field, name, ",".join(messages))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable. So are the resourceVersion and the outcome, once they are set."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
-        resource_version = trees.text(new, _RESOURCE_VERSION_PATH)
-        conditions = trees.items(new, _CONDITIONS_PATH)
+        resource_version = trees.text_at(new, _RESOURCE_VERSION_PATH)
+        conditions = trees.list_at(new, _CONDITIONS_PATH)
         if resource_version and not re.fullmatch("[1-9][0-9]*", resource_version):
             detail = f"resource version is not well formed: {resource_version}"
             yield checks.invalid(_RESOURCE_VERSION_PATH, resource_version, detail)
         yield from condition_rules.conditions(_CONDITIONS_PATH, conditions, is_declarative=True)
         # Any value may be set at first.
-        expected_version = trees.text(old, _RESOURCE_VERSION_PATH) or resource_version
+        expected_version = trees.text_at(old, _RESOURCE_VERSION_PATH) or resource_version
         yield from checks.immutable(_RESOURCE_VERSION_PATH, resource_version, expected_version)
         has_both_outcomes = _OUTCOMES.keys() <= set(_true_condition_types(new))
         if has_both_outcomes:
@@ -92,7 +92,7 @@ def _true_condition_types(obj: Json) -> list[str]:
     """Return which of the conditions Running, Succeeded and Failed are true."""
     return [
         condition["type"]
-        for condition in trees.items(obj, _CONDITIONS_PATH)
+        for condition in trees.list_at(obj, _CONDITIONS_PATH)
         if condition.get("status") == "True" and condition.get("type") in ("Running", *_OUTCOMES)
     ]
 

@@ -56,7 +56,7 @@ class StorageClasses(Strategy):
         # Test the Name cell, not the annotation: a client may request rows without their objects.
         default_rows = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
         default_rows.sort(
-            key=lambda row: trees.text(row, "object.metadata.creationTimestamp"), reverse=True
+            key=lambda row: trees.text_at(row, "object.metadata.creationTimestamp"), reverse=True
         )
         for row in default_rows[1:]:
             row["cells"][0] = row["cells"][0].removesuffix(_DEFAULT_SUFFIX)
@@ -64,7 +64,7 @@ class StorageClasses(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the provisioner, parameters, policies and allowedTopologies."""
         yield from _validate_driver("provisioner", obj.get("provisioner"))
-        yield from _validate_parameters(trees.members(obj, "parameters"))
+        yield from _validate_parameters(trees.dict_at(obj, "parameters"))
         yield from checks.one_of("reclaimPolicy", obj.get("reclaimPolicy"), _RECLAIM_POLICIES)
         binding_mode = obj.get("volumeBindingMode")
         if binding_mode is None:
@@ -76,7 +76,7 @@ class StorageClasses(Strategy):
             yield from _validate_topology(path, term)
             values_by_key = {
                 expression.get("key"): set(expression.get("values") or ())
-                for expression in trees.items(term, "matchLabelExpressions")
+                for expression in trees.list_at(term, "matchLabelExpressions")
             }
             if values_by_key in seen_terms:
                 yield checks.duplicate(f"{path}.matchLabelExpressions", "")
@@ -97,7 +97,7 @@ class VolumeAttributesClasses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require a driverName and at least one parameter."""
-        parameters = trees.members(obj, "parameters")
+        parameters = trees.dict_at(obj, "parameters")
         yield from _validate_driver("driverName", obj.get("driverName"))
         yield from _validate_parameters(parameters)
         if not parameters:

@@ -32,14 +32,14 @@ class ClusterTrustBundles(Strategy):
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Require the name to begin with the signer's name."""
-        rule = certificate_rules.bundle_name(trees.text(obj, _SIGNER))
-        return meta.validate_name(trees.members(obj, "metadata"), rule)
+        rule = certificate_rules.bundle_name(trees.text_at(obj, _SIGNER))
+        return meta.validate_name(trees.dict_at(obj, "metadata"), rule)
 
     def validate(self, obj: Json) -> Causes:
         """Require at least one CA certificate, and nothing else."""
-        if signer := trees.text(obj, _SIGNER):
+        if signer := trees.text_at(obj, _SIGNER):
             yield from certificate_rules.signer_name(_SIGNER, signer)
-        bundle = trees.text(obj, _BUNDLE)
+        bundle = trees.text_at(obj, _BUNDLE)
         if len(bundle.encode()) > BUNDLE_BYTES_MAX:
             yield checks.too_long(_BUNDLE, BUNDLE_BYTES_MAX)
             return
@@ -48,7 +48,7 @@ class ClusterTrustBundles(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The signer is immutable."""
-        return checks.immutable(_SIGNER, trees.text(new, _SIGNER), trees.text(old, _SIGNER))
+        return checks.immutable(_SIGNER, trees.text_at(new, _SIGNER), trees.text_at(old, _SIGNER))
 
 
 def _bundle_errors(blocks: list[pem_blocks.Block]) -> Iterator[str]:

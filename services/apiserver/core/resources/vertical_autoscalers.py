@@ -22,7 +22,7 @@ _RESOLUTIONS: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
 
 
 def _provided_cell(obj: Json) -> str:
-    condition = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
+    condition = conditions.get(trees.list_at(obj, "status.conditions"), "RecommendationProvided")
     return str((condition or {}).get("status") or "")
 
 
@@ -36,7 +36,7 @@ class VerticalPodAutoscalers(Strategy):
         cols.NAME,
         cols.computed(
             "Mode",
-            lambda obj: trees.text(obj, "spec.updatePolicy.updateMode"),
+            lambda obj: trees.text_at(obj, "spec.updatePolicy.updateMode"),
             "Update mode of the VPA.",
         ),
         cols.computed(
@@ -55,8 +55,8 @@ class VerticalPodAutoscalers(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the update policy, recommenders and container policies."""
-        spec = trees.members(obj, "spec")
-        update_policy = trees.members(spec, "updatePolicy")
+        spec = trees.dict_at(obj, "spec")
+        update_policy = trees.dict_at(spec, "updatePolicy")
         if not update_policy.get("updateMode"):
             detail = "updateMode is required if UpdatePolicy is used"
             yield checks.required("spec.updatePolicy.updateMode", detail)
@@ -64,7 +64,7 @@ class VerticalPodAutoscalers(Strategy):
         if min_replicas is not None and min_replicas <= 0:
             detail = f"minReplicas has to be positive, got {min_replicas}"
             yield checks.invalid("spec.updatePolicy.minReplicas", min_replicas, detail)
-        if len(trees.items(spec, "recommenders")) > 1:
+        if len(trees.list_at(spec, "recommenders")) > 1:
             detail = "shouldn't specify more than one recommenders"
             yield checks.invalid("spec.recommenders", len(spec["recommenders"]), detail)
         for path, container_policy in trees.indexed(
@@ -85,8 +85,8 @@ def _validate_container_policy(container_policy: Json, field: str) -> Causes:
     if not container_policy.get("containerName"):
         detail = "containerPolicies.ContainerName is required"
         yield checks.required(f"{field}.containerName", detail)
-    min_allowed = trees.members(container_policy, "minAllowed")
-    max_allowed = trees.members(container_policy, "maxAllowed")
+    min_allowed = trees.dict_at(container_policy, "minAllowed")
+    max_allowed = trees.dict_at(container_policy, "maxAllowed")
     for name, amount in min_allowed.items():
         if name in max_allowed and quantity.parse(max_allowed[name]) < quantity.parse(amount):
             detail = f"max resource for {name} is lower than min"
@@ -112,7 +112,7 @@ def _validate_resolution(amounts: Mapping[str, Any], field: str) -> Causes:
 
 
 def _recommendation_cell(obj: Json, resource: str) -> str:
-    recommendations = trees.items(obj, _RECOMMENDATIONS_PATH)
+    recommendations = trees.list_at(obj, _RECOMMENDATIONS_PATH)
     if not recommendations:
         return ""
-    return str(trees.members(recommendations[0], "target").get(resource) or "")
+    return str(trees.dict_at(recommendations[0], "target").get(resource) or "")

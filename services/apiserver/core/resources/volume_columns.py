@@ -26,14 +26,14 @@ def _abbreviate_access_modes(modes: Iterable[str]) -> str:
 
 
 def _status_cell(obj: Json) -> str:
-    if trees.text(obj, "metadata.deletionTimestamp"):
+    if trees.text_at(obj, "metadata.deletionTimestamp"):
         return "Terminating"
-    return trees.text(obj, "status.phase")
+    return trees.text_at(obj, "status.phase")
 
 
 def _storage_class_cell(obj: Json) -> str:
     annotation = trees.annotations_of(obj).get(well_known.BETA_STORAGE_CLASS)
-    return annotation or trees.text(obj, "spec.storageClassName")
+    return annotation or trees.text_at(obj, "spec.storageClassName")
 
 
 def _claim_cell(volume: Json) -> str:
@@ -44,7 +44,7 @@ def _claim_cell(volume: Json) -> str:
 
 
 def _blank_unless_bound(pvc: Json, value: str) -> str:
-    return value if trees.text(pvc, "spec.volumeName") else ""
+    return value if trees.text_at(pvc, "spec.volumeName") else ""
 
 
 VOLUMES = (
@@ -52,7 +52,7 @@ VOLUMES = (
     cols.at("Capacity", "spec.capacity.storage", "0"),
     cols.computed(
         "Access Modes",
-        lambda obj: _abbreviate_access_modes(trees.items(obj, "spec.accessModes")),
+        lambda obj: _abbreviate_access_modes(trees.list_at(obj, "spec.accessModes")),
         "Access modes of the volume.",
     ),
     cols.at("Reclaim Policy", "spec.persistentVolumeReclaimPolicy"),
@@ -71,20 +71,20 @@ CLAIMS = (
     cols.at("Volume", "spec.volumeName"),
     cols.computed(
         "Capacity",
-        lambda obj: _blank_unless_bound(obj, trees.text(obj, "status.capacity.storage") or "0"),
+        lambda obj: _blank_unless_bound(obj, trees.text_at(obj, "status.capacity.storage") or "0"),
         "Capacity of the bound volume.",
     ),
     cols.computed(
         "Access Modes",
         lambda obj: _blank_unless_bound(
-            obj, _abbreviate_access_modes(trees.items(obj, "status.accessModes"))
+            obj, _abbreviate_access_modes(trees.list_at(obj, "status.accessModes"))
         ),
         "Access modes of the volume.",
     ),
     cols.computed("StorageClass", _storage_class_cell, "Name of the StorageClass."),
     cols.computed(
         "VolumeAttributesClass",
-        lambda obj: trees.members(obj, "spec").get("volumeAttributesClassName", cols.UNSET),
+        lambda obj: trees.dict_at(obj, "spec").get("volumeAttributesClassName", cols.UNSET),
         "Name of the VolumeAttributesClass.",
     ),
     cols.AGE,

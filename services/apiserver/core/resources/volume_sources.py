@@ -213,7 +213,7 @@ def _validate_quobyte(source: Json, field: str) -> Causes:
 
 
 def _validate_flex(source: Json, field: str) -> Causes:
-    for key in trees.members(source, "options"):
+    for key in trees.dict_at(source, "options"):
         domain, _, _ = key.partition("/")
         if f".{domain.lower()}".endswith(_RESERVED_DOMAINS):
             detail = "kubernetes.io and k8s.io namespaces are reserved"

@@ -62,7 +62,7 @@ class PersistentVolumeClaims(Strategy):
             _sync_data_sources(trees.ensure(new, "spec"), trees.at(old, "spec.dataSource"))
 
     def validate(self, obj: Json) -> Causes:
-        yield from validate_claim_spec(trees.members(obj, "spec"), "spec")
+        yield from validate_claim_spec(trees.dict_at(obj, "spec"), "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Allow setting volumeName once, and changing a bound PVC's size or attributes class.
@@ -81,15 +81,15 @@ class PersistentVolumeClaims(Strategy):
 
 def _validate_spec_update(new: Json, old: Json) -> Causes:
     """Take the allowed changes out of copies of both specs, and require the rest to be equal."""
-    new_rest = dict(trees.members(new, "spec"))
-    old_rest = dict(trees.members(old, "spec"))
+    new_rest = dict(trees.dict_at(new, "spec"))
+    old_rest = dict(trees.dict_at(old, "spec"))
     if not old_rest.get("volumeName"):
         old_rest["volumeName"] = new_rest.get("volumeName", "")
         new_rest.setdefault("volumeName", "")
     yield from _validate_and_remove_storage_class_change(
         new, old, new_rest=new_rest, old_rest=old_rest
     )
-    if trees.text(new, "status.phase") == "Bound":
+    if trees.text_at(new, "status.phase") == "Bound":
         for spec in (new_rest, old_rest):
             spec["resources"] = _without_size(spec.get("resources") or {})
             spec.pop(_ATTRIBUTES_CLASS_KEY, None)
@@ -101,10 +101,10 @@ def _validate_spec_update(new: Json, old: Json) -> Causes:
 
 def _validate_size_update(new: Json, old: Json) -> Causes:
     """Let the request shrink, as after a failed expansion, if it stays above the capacity."""
-    new_size = quantity.parse(trees.text(new, _SIZE_PATH) or "0")
-    old_size = quantity.parse(trees.text(old, _SIZE_PATH) or "0")
+    new_size = quantity.parse(trees.text_at(new, _SIZE_PATH) or "0")
+    old_size = quantity.parse(trees.text_at(old, _SIZE_PATH) or "0")
     if new_size < old_size:
-        capacity = quantity.parse(trees.text(old, "status.capacity.storage") or "0")
+        capacity = quantity.parse(trees.text_at(old, "status.capacity.storage") or "0")
         if new_size <= capacity:
             yield checks.forbidden(_SIZE_PATH, "field can not be less than status.capacity")
 
@@ -145,7 +145,7 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
 def validate_access_modes(spec: Json, field: str) -> Causes:
     """Validate the accessModes of a PV or PVC."""
     field = f"{field}.accessModes"
-    modes = trees.items(spec, "accessModes")
+    modes = trees.list_at(spec, "accessModes")
     for mode in modes:
         if mode not in ACCESS_MODES:
             yield checks.not_supported(field, mode, ACCESS_MODES)
@@ -170,16 +170,16 @@ def validate_volume_mode(spec: Json, field: str) -> Causes:
 
 def _validate_status(pvc: Json) -> Causes:
     for field in ("status.capacity", "status.allocatedResources"):
-        for name, amount in trees.members(pvc, field).items():
+        for name, amount in trees.dict_at(pvc, field).items():
             if (size := quantity.parse(amount)) < 0:
                 detail = "must be a valid resource quantity"
                 yield checks.invalid(f"{field}[{name}]", int(size), detail)
     for field in (_RESIZE_STATUSES_PATH, "status.allocatedResources"):
-        for name in trees.members(pvc, field):
+        for name in trees.dict_at(pvc, field):
             yield from checks.named(field, name, names.qualified_name)
             if is_native(name):  # it has no domain, or is in kubernetes.io
                 yield from checks.one_of(field, name, ("storage",))
-    for name, state in trees.members(pvc, _RESIZE_STATUSES_PATH).items():
+    for name, state in trees.dict_at(pvc, _RESIZE_STATUSES_PATH).items():
         if state not in _RESIZE_STATES:
             yield checks.not_supported(_RESIZE_STATUSES_PATH, name, _RESIZE_STATES)
 
@@ -265,5 +265,5 @@ def _validate_and_remove_storage_class_change(
 
 
 def _without_size(resources: Json) -> Json:
-    requests = trees.without(trees.members(resources, "requests"), "storage")
+    requests = trees.without(trees.dict_at(resources, "requests"), "storage")
     return {**resources, "requests": requests}

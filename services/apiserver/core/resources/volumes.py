@@ -101,17 +101,17 @@ def _validate_image_and_certificate_names(volume: Json, field: str) -> Causes:
     emulates a release before 1.37.
     """
     # Only a template gets here without a reference: `_require_one_valid_source` rejects a pod.
-    if "image" in volume and not trees.text(volume, "image.reference"):
+    if "image" in volume and not trees.text_at(volume, "image.reference"):
         yield checks.required(f"{field}.image.reference")
     for source_field, source in trees.indexed(volume, "projected.sources", base=f"{field}."):
-        if name := trees.text(source, "clusterTrustBundle.name"):
+        if name := trees.text_at(source, "clusterTrustBundle.name"):
             # A bundle's name starts with its signer's, with colons in place of slashes.
             implied_signer = name.rpartition(":")[0].replace(":", "/")
             name_rule = certificate_rules.bundle_name(implied_signer)
             for message in name_rule(name):
                 detail = f"not a valid clustertrustbundlename: {message}"
                 yield checks.invalid(f"{source_field}.clusterTrustBundle.name", name, detail)
-        if signer := trees.text(source, "clusterTrustBundle.signerName"):
+        if signer := trees.text_at(source, "clusterTrustBundle.signerName"):
             yield from certificate_rules.signer_name(
                 f"{source_field}.clusterTrustBundle.signerName", signer
             )
@@ -122,9 +122,9 @@ def _validate_image_and_certificate_names(volume: Json, field: str) -> Causes:
 def _validate_signer_settings(certificate: Json, field: str) -> Causes:
     signer = certificate.get("signerName") or ""
     yield from certificate_rules.signer_name(f"{field}.signerName", signer)
-    annotations = trees.members(certificate, "userAnnotations")
+    annotations = trees.dict_at(certificate, "userAnnotations")
     yield from certificate_rules.user_annotations(f"{field}.userAnnotations", annotations)
-    seconds = trees.count(certificate, "maxExpirationSeconds")
+    seconds = trees.int_at(certificate, "maxExpirationSeconds")
     limit_s = certificate_rules.lifetime_s_max(signer)
     if seconds > limit_s:
         detail = f"if provided, maxExpirationSeconds must be <= {limit_s}"
@@ -145,7 +145,7 @@ def validate_ephemeral_pvc_names(pod: Json) -> Causes:
     if not pvc_names:
         return
     for volume_field, volume in trees.indexed(pod, "spec.volumes"):
-        pvc_name = trees.text(volume, "persistentVolumeClaim.claimName")
+        pvc_name = trees.text_at(volume, "persistentVolumeClaim.claimName")
         if pvc_name in pvc_names:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
             yield checks.invalid(
@@ -217,7 +217,7 @@ def _validate_items(source: Json, field: str) -> Causes:
 def _validate_downward_api(source: Json, field: str) -> Causes:
     """Validate a downwardAPI source. Item errors are reported at the source's path."""
     yield from _validate_file_mode(source.get("defaultMode"), f"{field}.defaultMode")
-    for item in trees.items(source, "items"):
+    for item in trees.list_at(source, "items"):
         field_ref = item.get("fieldRef")
         resource_ref = item.get("resourceFieldRef")
         yield from _validate_file_path(item, field)
@@ -263,7 +263,7 @@ def _projected_files(kind: str, projection: Json) -> list[tuple[str, str]]:
     elif kind == "clusterTrustBundle":
         file_paths = [projection.get("path") or ""]
     else:
-        file_paths = [item.get("path") or "" for item in trees.items(projection, "items")]
+        file_paths = [item.get("path") or "" for item in trees.list_at(projection, "items")]
         if kind != "downwardAPI":
             object_name = projection.get("name") or ""
             return [(object_name, file_path) for file_path in file_paths]
@@ -344,10 +344,10 @@ def _validate_ephemeral(source: Json, field: str) -> Causes:
         f"{field}.metadata.annotations", trees.annotations_of(template)
     )
     yield from checks.labels(f"{field}.metadata.labels", trees.labels_of(template))
-    for key, value in trees.members(template, "metadata").items():
+    for key, value in trees.dict_at(template, "metadata").items():
         if value and key not in ("annotations", "labels"):
             yield checks.forbidden(f"{field}.metadata.{key}", "cannot be set")
-    yield from validate_claim_spec(trees.members(template, "spec"), f"{field}.spec")
+    yield from validate_claim_spec(trees.dict_at(template, "spec"), f"{field}.spec")
 
 
 def _validate_cinder(source: Json, field: str) -> Causes:

@@ -1,7 +1,7 @@
 """Validation shared by the workload kinds.
 
 These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. A validator
-yields `Causes`, which are field errors. `trees.at` reads a dotted path in JSON; `trees.members`,
+yields `Causes`, which are field errors. `trees.at` reads a dotted path in JSON; `trees.dict_at`,
 `items` and `count` do the same for a dictionary, a list and an integer, by default empty or 0.
 
 Source: Kubernetes pkg/apis/apps/validation/validation.go.
@@ -62,14 +62,14 @@ def validate_selected_template(
         return
     if not is_match:
         yield selector_mismatch(obj)
-    template = trees.members(obj, "spec.template")
+    template = trees.dict_at(obj, "spec.template")
     yield from validate_template(template, "spec.template")
     yield from validate_long_running(template, kind_in_error)
 
 
 def validate_long_running(template: Json, kind_in_error: str) -> Causes:
     """Require restartPolicy Always, and forbid activeDeadlineSeconds."""
-    spec = trees.members(template, "spec")
+    spec = trees.dict_at(template, "spec")
     field = "spec.template.spec"
     if spec.get("restartPolicy") != "Always":
         policy = spec.get("restartPolicy") or ""
@@ -87,7 +87,7 @@ def selector_mismatch(obj: Json) -> Cause:
 
 def template_labels(obj: Json) -> dict[str, str]:
     """Return the labels that the workload's pods get."""
-    return trees.members(obj, "spec.template.metadata.labels")
+    return trees.dict_at(obj, "spec.template.metadata.labels")
 
 
 def default_labels(obj: Json) -> None:
@@ -109,7 +109,7 @@ def default_labels_again(obj: Json) -> None:
     Kubernetes does this when it next reads the object. So it is skipped if the update deletes the
     object by removing its last finalizer.
     """
-    if trees.items(obj, "metadata.finalizers") or not trees.at(obj, "metadata.deletionTimestamp"):
+    if trees.list_at(obj, "metadata.finalizers") or not trees.at(obj, "metadata.deletionTimestamp"):
         default_labels(obj)
 
 
@@ -163,8 +163,8 @@ def is_zero_or_malformed(value: Any) -> bool:
 
 def ready_cell(obj: Json) -> str:
     """Return `ready/desired` replicas."""
-    desired = trees.count(obj, "spec.replicas")
-    return f"{trees.count(obj, 'status.readyReplicas')}/{desired}"
+    desired = trees.int_at(obj, "spec.replicas")
+    return f"{trees.int_at(obj, 'status.readyReplicas')}/{desired}"
 
 
 def selector_matches(

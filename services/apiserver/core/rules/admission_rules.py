@@ -32,20 +32,20 @@ def rule(path: str, rule_spec: Json) -> Causes:
     Each of the first three lists must be "all or some": either just `*`, or values without `*`.
     """
     field = f"{path}.operations"
-    operations = trees.items(rule_spec, "operations")
+    operations = trees.list_at(rule_spec, "operations")
     yield from checks.all_or_some(field, operations, "operations")
     for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
             yield checks.not_supported(f"{field}[{index}]", operation, _OPERATIONS)
     yield from checks.all_or_some(
-        f"{path}.apiGroups", trees.items(rule_spec, "apiGroups"), "API groups"
+        f"{path}.apiGroups", trees.list_at(rule_spec, "apiGroups"), "API groups"
     )
-    versions = trees.items(rule_spec, "apiVersions")
+    versions = trees.list_at(rule_spec, "apiVersions")
     yield from checks.all_or_some(f"{path}.apiVersions", versions, "API versions")
     for index, version in enumerate(versions):
         if not version:
             yield checks.required(f"{path}.apiVersions[{index}]")
-    yield from _validate_resources(f"{path}.resources", trees.items(rule_spec, "resources"))
+    yield from _validate_resources(f"{path}.resources", trees.list_at(rule_spec, "resources"))
     yield from checks.unset_or_one_of(f"{path}.scope", rule_spec.get("scope"), _SCOPES)
 
 
@@ -60,7 +60,7 @@ def match_resources(path: str, match_spec: Json) -> Causes:
         yield from checks.label_selector(f"{path}.{key}", match_spec.get(key))
     for key in ("resourceRules", "excludeResourceRules"):
         for item_path, resource_rule in trees.indexed(match_spec, key, f"{path}."):
-            resource_names = trees.items(resource_rule, "resourceNames")
+            resource_names = trees.list_at(resource_rule, "resourceNames")
             for index, name in enumerate(resource_names):
                 field = f"{item_path}.resourceNames[{index}]"
                 yield from checks.named(field, name, names.path_segment)

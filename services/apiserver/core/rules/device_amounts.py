@@ -64,7 +64,7 @@ def capacity(field: str, capacity_spec: Json, *, is_shared: bool) -> Causes:
         detail = "allowMultipleAllocations must be true"
         yield checks.forbidden(path, detail)
         return
-    values = trees.items(policy, "validValues")
+    values = trees.list_at(policy, "validValues")
     valid_range = policy.get("validRange")
     if values and valid_range is not None:
         detail = (

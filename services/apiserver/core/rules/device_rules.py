@@ -1,7 +1,7 @@
 """Validation of device requests, names and taints in Dynamic Resource Allocation (DRA).
 
 Each validator yields its errors (`Causes`); `path` or `field` is the field path that they name.
-`trees.members`, `trees.items` and `trees.text` return the object, list or string at a dotted path,
+`trees.dict_at`, `trees.list_at` and `trees.text_at` return the object, list or string at a dotted path,
 or an empty one. `checks.named` checks a string against a name format, and `checks.driver` against
 the format of driver names.
 
@@ -40,18 +40,18 @@ RequestNames = Mapping[str, set[str]]
 
 def validate_claim_spec(path: str, spec: Json) -> Causes:
     """Validate the spec of a ResourceClaim or ResourceClaimTemplate."""
-    devices = trees.members(spec, "devices")
-    requests = trees.items(devices, "requests")
+    devices = trees.dict_at(spec, "devices")
+    requests = trees.list_at(devices, "requests")
     request_names = names_of(requests)
     yield from validate_list(f"{path}.devices.requests", requests, _validate_request, key="name")
-    constraints = trees.items(devices, "constraints")
+    constraints = trees.list_at(devices, "constraints")
     yield from validate_list(
         f"{path}.devices.constraints",
         constraints,
         lambda item_path, constraint: _validate_constraint(item_path, constraint, request_names),
     )
     yield from validate_configurations(
-        f"{path}.devices.config", trees.items(devices, "config"), request_names
+        f"{path}.devices.config", trees.list_at(devices, "config"), request_names
     )
 
 
@@ -59,7 +59,7 @@ def names_of(requests: list[Any]) -> RequestNames:
     """Return the names of the requests and their subrequests."""
     return {
         request.get("name") or "": {
-            subrequest.get("name") or "" for subrequest in trees.items(request, "firstAvailable")
+            subrequest.get("name") or "" for subrequest in trees.list_at(request, "firstAvailable")
         }
         for request in requests
     }
@@ -97,7 +97,7 @@ def validate_selectors(field: str, items: list[Any]) -> Causes:
             yield checks.required(f"{item_path}.cel")
             return
         expression_field = f"{item_path}.cel.expression"
-        expression = trees.text(selector, "cel.expression")
+        expression = trees.text_at(selector, "cel.expression")
         if len(expression.encode()) > EXPRESSION_BYTES_MAX:
             yield checks.too_long(expression_field, EXPRESSION_BYTES_MAX)
             return
@@ -175,8 +175,8 @@ def validate_taint(path: str, taint_spec: Json) -> Causes:
 
 def validate_binding_conditions(path: str, device: Json) -> Causes:
     """Validate bindingConditions and bindingFailureConditions."""
-    conditions = trees.items(device, "bindingConditions")
-    failures = trees.items(device, "bindingFailureConditions")
+    conditions = trees.list_at(device, "bindingConditions")
+    failures = trees.list_at(device, "bindingFailureConditions")
     for key, items in (("bindingConditions", conditions), ("bindingFailureConditions", failures)):
         if len(items) > CONDITIONS_MAX:
             yield checks.too_many(f"{path}.{key}", len(items), CONDITIONS_MAX)
@@ -219,7 +219,7 @@ def validate_device_identity(path: str, device: Json) -> Causes:
 def _validate_request(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
     exactly = request.get("exactly")
-    subrequests = trees.items(request, "firstAvailable")
+    subrequests = trees.list_at(request, "firstAvailable")
     detail = "exactly one of `exactly` or `firstAvailable` is required"
     if exactly is None and not subrequests:
         yield checks.required(path, detail)
@@ -243,7 +243,7 @@ def _validate_request_fields(path: str, request: Json) -> Causes:
     """Validate the fields that an exact request and a subrequest have in common."""
     name = request.get("deviceClassName")
     yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
-    yield from validate_selectors(f"{path}.selectors", trees.items(request, "selectors"))
+    yield from validate_selectors(f"{path}.selectors", trees.list_at(request, "selectors"))
     mode = request.get("allocationMode")
     count = request.get("count") or 0
     if mode == "All" and count:
@@ -272,7 +272,7 @@ def _validate_toleration(path: str, toleration: Json) -> Causes:
 
 def _validate_request_names(path: str, part: Json, request_names: RequestNames) -> Causes:
     """Validate the `requests` that a constraint or a configuration applies to."""
-    items = trees.items(part, "requests")
+    items = trees.list_at(part, "requests")
     for index, name in enumerate(items):
         yield from _validate_request_name(f"{path}.requests[{index}]", name, request_names)
     yield from checks.unique(f"{path}.requests", items)

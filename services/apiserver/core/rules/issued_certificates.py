@@ -1,7 +1,7 @@
 """Validation of the certificate chain and the times in an issued PodCertificateRequest.
 
 The leaf is the first certificate of the chain, the one that was issued to the pod.
-The validators yield `Causes`, which are field errors. `trees.text` and `trees.count` read the
+The validators yield `Causes`, which are field errors. `trees.text_at` and `trees.int_at` read the
 string or the number at a dotted path of the request.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go.
@@ -48,7 +48,7 @@ def validate(request: Json) -> Causes:
     """Require a chain whose leaf has the requested key, and the times that the status reports."""
     from cryptography import x509
 
-    chain_pem = trees.text(request, _CHAIN)
+    chain_pem = trees.text_at(request, _CHAIN)
     if len(chain_pem.encode()) > CHAIN_BYTES_MAX:
         yield checks.too_long(_CHAIN, CHAIN_BYTES_MAX)
         return
@@ -58,7 +58,7 @@ def validate(request: Json) -> Causes:
         yield checks.invalid(_CHAIN, chain_pem, _why_no_leaf(chain))
         return
     errors = list(_validate_alternative_names(leaf))
-    csr = x509.load_der_x509_csr(base64.b64decode(trees.text(request, STUB)))
+    csr = x509.load_der_x509_csr(base64.b64decode(trees.text_at(request, STUB)))
     if public_key(leaf) != public_key(csr):
         detail = "leaf certificate was not issued to the requested public key"
         errors.append(checks.invalid(_CHAIN, chain_pem, detail))
@@ -119,7 +119,7 @@ def _require_times(request: Json) -> Causes:
         (_NOT_AFTER, "consistent with the issued certificate"),
         (_BEGIN_REFRESH_AT, "in the range [notbefore+10min, notafter-10min]"),
     ):
-        if not trees.text(request, field):
+        if not trees.text_at(request, field):
             yield checks.required(field, f"must be present and {detail}")
 
 
@@ -127,19 +127,19 @@ def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
     start = leaf.not_valid_before_utc
     end = leaf.not_valid_after_utc
     for field, name, time in ((_NOT_BEFORE, "NotBefore", start), (_NOT_AFTER, "NotAfter", end)):
-        reported = trees.text(request, field)
+        reported = trees.text_at(request, field)
         if timestamps.parse(reported) != time:
             detail = f"must be set to the {name} time encoded in the leaf certificate"
             yield checks.invalid(field, reported, detail)
     lifetime_s = int((end - start).total_seconds())
-    limit_s = trees.count(request, "spec.maxExpirationSeconds")
+    limit_s = trees.int_at(request, "spec.maxExpirationSeconds")
     lifetime_ns = lifetime_s * 10**9  # the errors show a Go duration, which counts nanoseconds
     if lifetime_s < LIFETIME_S_MIN:
         yield checks.invalid(_CHAIN, lifetime_ns, "leaf certificate lifetime must be >= 1 hour")
     if lifetime_s > limit_s:
         detail = f"leaf certificate lifetime must be <= spec.maxExpirationSeconds ({limit_s})"
         yield checks.invalid(_CHAIN, lifetime_ns, detail)
-    refresh_text = trees.text(request, _BEGIN_REFRESH_AT)
+    refresh_text = trees.text_at(request, _BEGIN_REFRESH_AT)
     refresh = timestamps.parse(refresh_text)
     if refresh - start < REFRESH_MARGIN:
         yield checks.invalid(

@@ -29,7 +29,7 @@ def client_config(field: str, config: Json) -> Causes:
     elif url is not None:
         yield from _validate_url(f"{field}.url", url)
     else:
-        yield from _validate_service(f"{field}.service", trees.members(config, "service"))
+        yield from _validate_service(f"{field}.service", trees.dict_at(config, "service"))
 
 
 def review_versions(field: str, versions: Sequence[str]) -> Causes:

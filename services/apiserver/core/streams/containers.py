@@ -42,13 +42,13 @@ def choose(pod: Json, requested: str) -> str:
 
 def names(pod: Json, list_name: str) -> list[str]:
     """Return the names of a pod's containers of one kind."""
-    return [container["name"] for container in trees.items(pod, f"spec.{list_name}")]
+    return [container["name"] for container in trees.list_at(pod, f"spec.{list_name}")]
 
 
 def spec_of(pod: Json, name: str) -> Json:
     """Return the spec of an existing container."""
     for list_name in LISTS:
-        for container in trees.items(pod, f"spec.{list_name}"):
+        for container in trees.list_at(pod, f"spec.{list_name}"):
             if container["name"] == name:
                 container_spec: Json = container
                 return container_spec

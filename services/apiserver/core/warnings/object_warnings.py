@@ -51,8 +51,10 @@ def of_request(resource: Resource, obj: Json) -> list[str]:
     Differs: Kubernetes has no warning for a dropped `dataSource`.
     """
     if (resource.group, resource.plural) == ("", "pods"):
-        spec = trees.members(obj, "spec")
-        annotations = {} if trees.text(spec, "os.name") == "windows" else trees.annotations_of(obj)
+        spec = trees.dict_at(obj, "spec")
+        annotations = (
+            {} if trees.text_at(spec, "os.name") == "windows" else trees.annotations_of(obj)
+        )
         return list(pod_warnings.of_app_armor(annotations, spec))
     if (resource.group, resource.plural) != ("", "persistentvolumeclaims"):
         return []
@@ -88,8 +90,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     rule = None if group_resource in _ONLY_ON_CREATE else _RULES.get(group_resource)
     if rule is None:
         return []
-    new_spec = trees.members(new, "spec")
-    old_spec = trees.members(old, "spec")
+    new_spec = trees.dict_at(new, "spec")
+    old_spec = trees.dict_at(old, "spec")
     if rule is _crd_warnings:
         return sorted(set(_crd_warnings(new)) - set(_crd_warnings(old)))  # only the new ones
     if group_resource == ("apps", "daemonsets"):
@@ -118,7 +120,7 @@ def of_status(resource: Resource, obj: Json) -> list[str]:
     messages: list[str] = []
     for field, suffix in _STATUS_ADDRESSES.get((resource.group, resource.plural), ()):
         for path, entry in trees.indexed(obj, field):
-            messages += ips.warnings(path + suffix, trees.text(entry, "ip"))
+            messages += ips.warnings(path + suffix, trees.text_at(entry, "ip"))
     return messages
 
 
@@ -135,7 +137,7 @@ def _template_rule(path: str) -> Rule:
     """Return the warning rule for a kind with a pod template at `path`."""
 
     def rule(obj: Json) -> Warnings:
-        yield from pod_warnings.of_template(trees.members(obj, path), path)
+        yield from pod_warnings.of_template(trees.dict_at(obj, path), path)
 
     return rule
 
@@ -144,9 +146,9 @@ def _job_rule(path: str) -> Rule:
     """Return the warning rule for a kind with a Job spec at `path`."""
 
     def rule(obj: Json) -> Warnings:
-        spec = trees.members(obj, path)
-        completions = trees.count(spec, "completions")
-        parallelism = trees.count(spec, "parallelism")
+        spec = trees.dict_at(obj, path)
+        completions = trees.int_at(spec, "completions")
+        parallelism = trees.int_at(spec, "parallelism")
         is_indexed = spec.get("completionMode") == "Indexed"
         if is_indexed and completions > _HIGH_COMPLETIONS and parallelism > _HIGH_PARALLELISM:
             yield (
@@ -155,7 +157,7 @@ def _job_rule(path: str) -> Rule:
                 "completedIndexes when a big number of indexes fail"
             )
         field = f"{path}.template"
-        yield from pod_warnings.of_template(trees.members(spec, "template"), field)
+        yield from pod_warnings.of_template(trees.dict_at(spec, "template"), field)
 
     return rule
 
@@ -173,8 +175,8 @@ def _stateful_set_warnings(obj: Json) -> Warnings:
 def _stateful_spec_warnings(obj: Json, suffix: str) -> Warnings:
     """Warn about PVC templates and the history limit. `suffix` extends the templates' paths."""
     for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
-        yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path + suffix)
-    if trees.count(obj, "spec.revisionHistoryLimit") < 0:
+        yield from pod_warnings.of_claim(trees.dict_at(pvc_template, "spec"), path + suffix)
+    if trees.int_at(obj, "spec.revisionHistoryLimit") < 0:
         yield (
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; "
             "a value >= 0 is recommended"
@@ -195,7 +197,7 @@ def _pv_warnings(obj: Json) -> Warnings:
     if _MOUNT_OPTIONS in trees.annotations_of(obj):
         text = 'deprecated since v1.31; use "mountOptions" attribute instead'
         yield f"metadata.annotations[{_MOUNT_OPTIONS}]: {text}"
-    if trees.text(obj, "spec.persistentVolumeReclaimPolicy") == "Recycle":
+    if trees.text_at(obj, "spec.persistentVolumeReclaimPolicy") == "Recycle":
         yield (
             "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. "
             "Instead, the recommended approach is to use dynamic provisioning."
@@ -210,7 +212,7 @@ def _pv_warnings(obj: Json) -> Warnings:
 
 def _pvc_warnings(obj: Json) -> Warnings:
     yield from _beta_class_warnings(obj)
-    yield from pod_warnings.of_claim(trees.members(obj, "spec"), "spec")
+    yield from pod_warnings.of_claim(trees.dict_at(obj, "spec"), "spec")
 
 
 def _beta_class_warnings(obj: Json) -> Warnings:
@@ -222,7 +224,7 @@ def _beta_class_warnings(obj: Json) -> Warnings:
 
 
 def _node_warnings(obj: Json) -> Warnings:
-    spec = trees.members(obj, "spec")
+    spec = trees.dict_at(obj, "spec")
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is removed"
     if spec.get("externalID"):
@@ -232,8 +234,8 @@ def _node_warnings(obj: Json) -> Warnings:
 
 
 def _service_warnings(obj: Json) -> Warnings:
-    spec = trees.members(obj, "spec")
-    cluster_ips = trees.items(spec, "clusterIPs")
+    spec = trees.dict_at(obj, "spec")
+    cluster_ips = trees.list_at(spec, "clusterIPs")
     service_type = spec.get("type")
     is_headless = cluster_ips == ["None"]
     if well_known.TOPOLOGY_HINTS in trees.annotations_of(obj):
@@ -272,7 +274,7 @@ def _endpoints_warnings(obj: Json) -> Warnings:
     for field, subset in trees.indexed(obj, "subsets"):
         for key in ("addresses", "notReadyAddresses"):
             for path, address in trees.indexed(subset, key, f"{field}."):
-                yield from ips.warnings(f"{path}.ip", trees.text(address, "ip"))
+                yield from ips.warnings(f"{path}.ip", trees.text_at(address, "ip"))
 
 
 def _endpoint_slice_warnings(obj: Json) -> Warnings:
@@ -285,7 +287,7 @@ def _network_policy_warnings(obj: Json) -> Warnings:
     for direction, peers_key in (("spec.ingress", "from"), ("spec.egress", "to")):
         for field, traffic_rule in trees.indexed(obj, direction):
             for path, peer in trees.indexed(traffic_rule, peers_key, f"{field}."):
-                cidr = trees.text(peer, "ipBlock.cidr")
+                cidr = trees.text_at(peer, "ipBlock.cidr")
                 yield from ips.cidr_warnings(f"{path}.ipBlock.cidr", cidr)
                 for except_path, excluded in trees.indexed(peer, "ipBlock.except", f"{path}."):
                     yield from ips.cidr_warnings(except_path, excluded)
@@ -299,7 +301,7 @@ def _secret_warnings(obj: Json) -> Warnings:
     if obj.get("type") != well_known.TLS_SECRET:
         return
     for key, label in (("tls.crt", "certificate"), ("tls.key", "key")):
-        if b"-----BEGIN " not in base64.b64decode(trees.members(obj, "data").get(key) or ""):
+        if b"-----BEGIN " not in base64.b64decode(trees.dict_at(obj, "data").get(key) or ""):
             yield f"tls: failed to find any PEM data in {label} input"
             return
 
@@ -311,14 +313,14 @@ def _config_map_warnings(obj: Json) -> Warnings:
     """
     if trees.name_of(obj) not in COREDNS_CONFIG_MAPS:
         return
-    if trees.text(obj, "metadata.namespace") != "kube-system":
+    if trees.text_at(obj, "metadata.namespace") != "kube-system":
         return
     from pybernetes.formats import coredns  # few clusters need it
 
-    for key in trees.members(obj, "binaryData"):
+    for key in trees.dict_at(obj, "binaryData"):
         yield f"binaryData[{key}]: ignored: cluster DNS reads only UTF-8 text in data"
     try:
-        yield from coredns.parse(trees.members(obj, "data")).warnings
+        yield from coredns.parse(trees.dict_at(obj, "data")).warnings
     except ValueError as error:
         yield f"{error}; cluster DNS keeps the last valid settings"
 
@@ -339,20 +341,20 @@ def _storage_class_warnings(obj: Json) -> Warnings:
 
 
 def _runtime_class_warnings(obj: Json) -> Warnings:
-    for label in trees.members(obj, "scheduling.nodeSelector"):
+    for label in trees.dict_at(obj, "scheduling.nodeSelector"):
         if text := pod_warnings.DEPRECATED_NODE_LABELS.get(label):
             yield f"scheduling.nodeSelector: {text}"
 
 
 def _storage_capacity_warnings(obj: Json) -> Warnings:
-    yield from pod_warnings.of_node_term(trees.members(obj, "nodeTopology"), "nodeTopology")
-    for label in trees.members(obj, "nodeTopology.matchLabels"):
+    yield from pod_warnings.of_node_term(trees.dict_at(obj, "nodeTopology"), "nodeTopology")
+    for label in trees.dict_at(obj, "nodeTopology.matchLabels"):
         if text := pod_warnings.DEPRECATED_NODE_LABELS.get(label):
             yield f"nodeTopology.matchLabels.{label}: {text}"
 
 
 def _quota_warnings(obj: Json) -> Warnings:
-    hard = trees.members(obj, "spec.hard")
+    hard = trees.dict_at(obj, "spec.hard")
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
         request = f"requests.{name}"
         limit = f"limits.{name}"
@@ -372,7 +374,10 @@ def _quota_warnings(obj: Json) -> Warnings:
 
 
 def _csi_driver_warnings(obj: Json) -> Warnings:
-    if trees.items(obj, "spec.tokenRequests") and "serviceAccountTokenInSecrets" not in obj["spec"]:
+    if (
+        trees.list_at(obj, "spec.tokenRequests")
+        and "serviceAccountTokenInSecrets" not in obj["spec"]
+    ):
         yield (
             "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to "
             "true to prevent possible logging of tokens in volume attributes"
@@ -380,14 +385,14 @@ def _csi_driver_warnings(obj: Json) -> Warnings:
 
 
 def _resource_slice_warnings(obj: Json) -> Warnings:
-    if (name := trees.text(obj, "spec.driver")) != name.lower():
+    if (name := trees.text_at(obj, "spec.driver")) != name.lower():
         problem = f'"{name}" contains uppercase characters'
         yield f"spec.driver: driver names should be lowercase; {problem}"
 
 
 def _crd_warnings(obj: Json) -> Warnings:
     """Search a CRD's schemas for unknown string formats, and for sets of lists or objects."""
-    versions = trees.items(obj, "spec.versions")
+    versions = trees.list_at(obj, "spec.versions")
     pending = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
     unknown_formats: set[str] = set()
     set_item_types: set[str] = set()
@@ -398,8 +403,8 @@ def _crd_warnings(obj: Json) -> Warnings:
         if schema.get("type") == "string" and schema.get("format") and not formats.of(schema):
             unknown_formats.add(schema["format"])
         if schema.get("x-kubernetes-list-type") == "set":
-            set_item_types.add(trees.text(schema, "items.type"))
-        pending += trees.members(schema, "properties").values()
+            set_item_types.add(trees.text_at(schema, "items.type"))
+        pending += trees.dict_at(schema, "properties").values()
         pending += [schema.get("items"), schema.get("additionalProperties")]
     for name in sorted(unknown_formats):
         yield f'unrecognized format "{name}"'

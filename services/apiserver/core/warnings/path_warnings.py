@@ -25,12 +25,12 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
         for kind in ("configMap", "secret", "downwardAPI"):
             if kind not in volume:
                 continue
-            if items := trees.items(volume[kind], "items"):
+            if items := trees.list_at(volume[kind], "items"):
                 description = _describe(kind, volume[kind], of_volume=True)
                 yield from _overlap_warnings(
                     name, description, ((_path(item), "") for item in items)
                 )
-        sources = trees.items(volume.get("projected"), "sources")
+        sources = trees.list_at(volume.get("projected"), "sources")
         if not all(sources):  # one of the sources is empty: `{}`
             yield f'volume "{name}" (Projected) has no sources provided'
         # The standard service account volume, which most pods have, needs no check.
@@ -43,7 +43,7 @@ def _projected_paths(sources: Iterable[Json]) -> Iterator[_Path]:
         for kind, settings in source.items():
             description = _describe(kind, settings)
             is_file = kind in ("serviceAccountToken", "clusterTrustBundle")
-            files = [settings] if is_file else trees.items(settings, "items")
+            files = [settings] if is_file else trees.list_at(settings, "items")
             for item in files:
                 yield _path(item), description
 

@@ -72,7 +72,7 @@ _BYTE_RESOURCES: Final = ("memory", "ephemeral-storage")
 def of_template(template: Json, field: str) -> Warnings:
     """Yield the warnings for the pod template at `field`, or for a pod if `field` is ""."""
     annotations = trees.annotations_of(template)
-    spec = trees.members(template, "spec")
+    spec = trees.dict_at(template, "spec")
     base = f"{field}." if field else ""
     spec_path = f"{base}spec"
     if not _NODE_SELECTION_FIELDS.isdisjoint(spec):
@@ -91,7 +91,7 @@ def of_template(template: Json, field: str) -> Warnings:
                 yield f'{item_path}.name: invalid empty name ""'
     if "overhead" in spec:
         yield from _fraction_warnings(
-            trees.members(spec, "overhead"), f"{spec_path}.overhead", *_BYTE_RESOURCES
+            trees.dict_at(spec, "overhead"), f"{spec_path}.overhead", *_BYTE_RESOURCES
         )
     if has_profiles(annotations):  # seccomp or AppArmor
         yield from _profile_warnings(annotations, spec, base)
@@ -103,7 +103,7 @@ def of_template(template: Json, field: str) -> Warnings:
     for item_path, container in indexed_containers:
         yield from _container_warnings(container, item_path)
     yield from _port_warnings(indexed_containers, has_host_network=bool(spec.get("hostNetwork")))
-    if trees.count(spec, "terminationGracePeriodSeconds") < 0:
+    if trees.int_at(spec, "terminationGracePeriodSeconds") < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{spec_path}.terminationGracePeriodSeconds: {text}"
     yield from _pod_affinity_warnings(spec, spec_path)
@@ -130,7 +130,7 @@ def of_claim(spec: Json, field: str) -> Warnings:
     """Yield the warnings for a PVC's storage requests and limits."""
     for kind in ("requests", "limits"):
         path = f"{field}.resources.{kind}"
-        yield from _fraction_warnings(trees.members(spec, f"resources.{kind}"), path, "storage")
+        yield from _fraction_warnings(trees.dict_at(spec, f"resources.{kind}"), path, "storage")
 
 
 def _fraction_warnings(resources: Json, field: str, *keys: str) -> Warnings:
@@ -145,15 +145,15 @@ def _fraction_warnings(resources: Json, field: str, *keys: str) -> Warnings:
 
 
 def _node_selection_warnings(spec: Json, path: str) -> Warnings:
-    for label in sorted(trees.members(spec, "nodeSelector")):
+    for label in sorted(trees.dict_at(spec, "nodeSelector")):
         if label in DEPRECATED_NODE_LABELS:
             yield f"{path}.nodeSelector[{label}]: {DEPRECATED_NODE_LABELS[label]}"
-    if node_affinity := trees.members(spec, "affinity.nodeAffinity"):
+    if node_affinity := trees.dict_at(spec, "affinity.nodeAffinity"):
         field = f"{path}.affinity.nodeAffinity."
         for item_path, term in trees.indexed(node_affinity, f"{REQUIRED}.nodeSelectorTerms", field):
             yield from of_node_term(term, item_path)
         for item_path, term in trees.indexed(node_affinity, PREFERRED, field):
-            preference = trees.members(term, "preference")
+            preference = trees.dict_at(term, "preference")
             yield from of_node_term(preference, f"{item_path}.preference", checks_values=True)
     for item_path, constraint in trees.indexed(spec, "topologySpreadConstraints", f"{path}."):
         key = constraint.get("topologyKey") or ""
@@ -168,9 +168,9 @@ def _volume_warnings(spec: Json, path: str) -> Warnings:
         for kind in volume.keys() & DEPRECATED_VOLUMES.keys():
             yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {DEPRECATED_VOLUMES[kind]}"
         if "ephemeral" in volume:
-            pvc_spec = trees.members(volume, "ephemeral.volumeClaimTemplate.spec")
+            pvc_spec = trees.dict_at(volume, "ephemeral.volumeClaimTemplate.spec")
             yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
-    yield from overlapping_path_warnings(trees.items(spec, "volumes"))
+    yield from overlapping_path_warnings(trees.list_at(spec, "volumes"))
 
 
 def _duplicate_warnings(spec: Json, list_name: str, key: str, path: str) -> Warnings:
@@ -208,13 +208,13 @@ def of_app_armor(annotations: Mapping[str, str], spec: Json, base: str = "") -> 
 
 
 def _container_warnings(container: Json, path: str) -> Warnings:
-    resources = trees.members(container, "resources")
+    resources = trees.dict_at(container, "resources")
     for key in _BYTE_RESOURCES:
         for kind in ("limits", "requests"):
             if key in (resources.get(kind) or ()):
                 yield from _fraction_warnings(resources[kind], f"{path}.resources.{kind}", key)
     seen_names: set[str] = set()
-    for index, variable in enumerate(trees.items(container, "env")):
+    for index, variable in enumerate(trees.list_at(container, "env")):
         name = variable.get("name") or ""
         if name in seen_names:
             value = variable.get("value") or ""
@@ -285,7 +285,7 @@ def _pod_affinity_warnings(spec: Json, path: str) -> Warnings:
     if not spec.get("affinity"):
         return
     for kind in ("podAffinity", "podAntiAffinity"):
-        pod_affinity = trees.members(spec, f"affinity.{kind}")
+        pod_affinity = trees.dict_at(spec, f"affinity.{kind}")
         field = f"{path}.affinity.{kind}."
         for item_path, term in trees.indexed(pod_affinity, REQUIRED, field):
             if term.get("labelSelector") is None:

@@ -65,7 +65,7 @@ class Hooks(HookIndex[Hook]):
         webhooks = [
             (configuration, webhook)
             for configuration in configurations
-            for webhook in trees.items(configuration, "webhooks")
+            for webhook in trees.list_at(configuration, "webhooks")
         ]
         hooks = [
             Hook(

@@ -1,7 +1,7 @@
 """Charges an object to its namespace's ResourceQuotas before it is stored.
 
 Usage and limits map quota names to quantities, as in `{"requests.cpu": "500m", "pods": "1"}`.
-`trees.members` returns the JSON object at a dotted path, or an empty one.
+`trees.dict_at` returns the JSON object at a dotted path, or an empty one.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go.
 """
@@ -79,7 +79,7 @@ def charge(
     for resource_quota in matching_quotas:
         charged_before = bool(old_usage) and _matches(resource_quota, group_resource, old or {})
         increase = _increase(usage, old_usage if charged_before else {})
-        hard_limits = trees.members(resource_quota, "status.hard")
+        hard_limits = trees.dict_at(resource_quota, "status.hard")
         delta = {name: amount for name, amount in increase.items() if name in hard_limits}
         if delta:
             charged_quotas.append(
@@ -92,14 +92,14 @@ def _matches(resource_quota: Json, group_resource: quota.GroupResource, obj: Jso
     """Return whether a quota limits this resource, and the object is in its scopes."""
     if not _limited_names(resource_quota, group_resource):
         return False
-    return quota.is_in_scope(trees.members(resource_quota, "spec"), group_resource, obj)
+    return quota.is_in_scope(trees.dict_at(resource_quota, "spec"), group_resource, obj)
 
 
 def _limited_names(resource_quota: Json, group_resource: quota.GroupResource) -> list[str]:
     """Return the names in a quota's hard limits that the resource consumes."""
     return sorted(
         name
-        for name in trees.members(resource_quota, "status.hard")
+        for name in trees.dict_at(resource_quota, "status.hard")
         if group_resource in quota.consumers(name)
     )
 
@@ -112,7 +112,7 @@ def _check_chargeable(resource_quota: Json, group_resource: quota.GroupResource,
         if missing:
             quota_name = trees.name_of(resource_quota)
             raise RefusedError(f"failed quota: {quota_name}: must specify {missing}")
-    used = trees.members(resource_quota, "status.used")
+    used = trees.dict_at(resource_quota, "status.used")
     if any(name not in used for name in limited):
         names = ",".join(limited)
         raise RefusedError(
@@ -122,14 +122,14 @@ def _check_chargeable(resource_quota: Json, group_resource: quota.GroupResource,
 
 def _missing_resources(pod: Json, required: Iterable[str]) -> str:
     """Describe which containers lack required requests or limits; "" if none do."""
-    spec = trees.members(pod, "spec")
-    if trees.members(spec, "resources.requests") or trees.members(spec, "resources.limits"):
+    spec = trees.dict_at(pod, "spec")
+    if trees.dict_at(spec, "resources.requests") or trees.dict_at(spec, "resources.limits"):
         return ""  # with pod-level resources, the containers need none of their own
     missing: dict[str, set[str]] = {}
-    for container in (*trees.items(spec, "containers"), *trees.items(spec, "initContainers")):
-        resources = trees.members(container, "resources")
-        limits = trees.members(resources, "limits")
-        requests = trees.members(resources, "requests")
+    for container in (*trees.list_at(spec, "containers"), *trees.list_at(spec, "initContainers")):
+        resources = trees.dict_at(container, "resources")
+        limits = trees.dict_at(resources, "limits")
+        requests = trees.dict_at(resources, "requests")
         specified = quota.compute_usage(requests, limits)
         for name in required:
             if name not in specified:
@@ -155,8 +155,8 @@ def _increase(usage: Mapping[str, str], old_usage: Mapping[str, str]) -> dict[st
 
 def _with_added_usage(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
-    hard_limits = trees.members(resource_quota, "status.hard")
-    used = trees.members(resource_quota, "status.used")
+    hard_limits = trees.dict_at(resource_quota, "status.hard")
+    used = trees.dict_at(resource_quota, "status.used")
     new_totals = {
         name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()
     }
@@ -171,7 +171,7 @@ def _with_added_usage(resource_quota: Json, delta: Mapping[str, str], *, is_forc
             for title, amounts in (("requested", delta), ("used", used), ("limited", hard_limits))
         )
         raise ExceededError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
-    status = {**trees.members(resource_quota, "status"), "used": {**used, **new_totals}}
+    status = {**trees.dict_at(resource_quota, "status"), "used": {**used, **new_totals}}
     return {**resource_quota, "status": status}
 
 

@@ -50,7 +50,7 @@ def with_last_applied(tree: Json, config: Json) -> Json:
     annotations = trees.annotations_of(tree)
     if not annotations.get(well_known.LAST_APPLIED):
         return tree
-    metadata = trees.members(config, "metadata")
+    metadata = trees.dict_at(config, "metadata")
     if isinstance(metadata.get("annotations"), dict):
         other_annotations = trees.without(metadata["annotations"], well_known.LAST_APPLIED)
         config = {**config, "metadata": {**metadata, "annotations": other_annotations}}

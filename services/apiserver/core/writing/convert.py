@@ -119,8 +119,8 @@ def _event_from_storage(event: Json) -> Json:
 
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
     """Convert an HPA from autoscaling/v1 to v2. Malformed annotations are dropped."""
-    spec = dict(trees.members(autoscaler, "spec"))
-    status = dict(trees.members(autoscaler, "status"))
+    spec = dict(trees.dict_at(autoscaler, "spec"))
+    status = dict(trees.dict_at(autoscaler, "status"))
     annotations = dict(trees.annotations_of(autoscaler))
     v1_metrics = _pop_annotation(annotations, _METRICS_ANNOTATION)
     v1_behavior = _pop_annotation(annotations, _BEHAVIOR_ANNOTATION)
@@ -163,8 +163,8 @@ def _as_v2_field(part: str, key: str, value: Any) -> Any:
 
 def _autoscaler_from_storage(autoscaler: Json) -> Json:
     """Convert an HPA from autoscaling/v2 to v1, with annotations for what v1 lacks."""
-    spec = dict(trees.members(autoscaler, "spec"))
-    status = dict(trees.members(autoscaler, "status"))
+    spec = dict(trees.dict_at(autoscaler, "spec"))
+    status = dict(trees.dict_at(autoscaler, "status"))
     annotations = dict(trees.annotations_of(autoscaler))
     target_utilization, other_metrics = _split_cpu(spec.pop("metrics", None) or [], "target")
     if target_utilization is not None:
@@ -193,14 +193,14 @@ def _condition_to_v1(condition: Any) -> Any:
     """Return a condition with its keys in the order in which Kubernetes writes the annotation."""
     # A union of dicts keeps the key order of its left side, and takes the values of its right side.
     required_keys = {"type": "", "status": "", "lastTransitionTime": None}
-    optional_keys = {key: None for key in ("reason", "message") if trees.text(condition, key)}
+    optional_keys = {key: None for key in ("reason", "message") if trees.text_at(condition, key)}
     return required_keys | optional_keys | condition if isinstance(condition, dict) else condition
 
 
 def _build_autoscaler(
     obj: Json, api_version: str, annotations: Json, spec: Json, status: Json
 ) -> Json:
-    metadata = trees.without(trees.members(obj, "metadata"), "annotations")
+    metadata = trees.without(trees.dict_at(obj, "metadata"), "annotations")
     if annotations:
         metadata["annotations"] = annotations
     result = {**obj, "apiVersion": api_version, "metadata": metadata, "spec": spec}
@@ -228,7 +228,7 @@ def _cpu_metric(member: str, utilization: int) -> Json:
 def _split_cpu(metrics: list[Json], member: str) -> tuple[int | None, list[Json]]:
     """Return the CPU utilization among metrics, and the other metrics."""
     for index, metric in enumerate(metrics):
-        if trees.text(metric, "resource.name") == "cpu":
+        if trees.text_at(metric, "resource.name") == "cpu":
             cpu_utilization = trees.at(metric, f"resource.{member}.averageUtilization")
             if cpu_utilization is not None:
                 return cpu_utilization, metrics[:index] + metrics[index + 1 :]

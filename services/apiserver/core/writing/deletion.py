@@ -93,10 +93,10 @@ def decide(
     """
     options = _validate_options(options)
     _check_preconditions(options.get("preconditions") or {}, obj, resource)
-    if strategy.blocks_removal(obj) and trees.text(obj, "metadata.deletionTimestamp"):
+    if strategy.blocks_removal(obj) and trees.text_at(obj, "metadata.deletionTimestamp"):
         return Keep()
     grace_s = min(max(0, strategy.graceful_delete(obj, options)), GRACE_MAX_S)
-    marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
+    marked: Json = {**obj, "metadata": {**trees.dict_at(obj, "metadata")}}
     metadata = marked["metadata"]
     is_terminating = bool(metadata.get("deletionTimestamp"))
     stored_grace_s = metadata.get("deletionGracePeriodSeconds", 0)
@@ -160,7 +160,7 @@ def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> 
         resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, likely_cause) in _PRECONDITIONS.items():
         wanted = preconditions.get(key)
-        actual = trees.text(obj, f"metadata.{key}")
+        actual = trees.text_at(obj, f"metadata.{key}")
         if wanted is not None and wanted != actual:
             raise errors.conflict(
                 resource,
@@ -172,7 +172,7 @@ def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> 
 
 def is_removable(obj: Json, strategy: Strategy) -> bool:
     """Return whether a terminating object has no grace period or finalizers left."""
-    metadata = trees.members(obj, "metadata")
+    metadata = trees.dict_at(obj, "metadata")
     return (
         bool(metadata.get("deletionTimestamp"))
         and not metadata.get("deletionGracePeriodSeconds")
@@ -303,7 +303,7 @@ def success(resource: Resource, last: Json) -> Json:
         "name": trees.name_of(last),
         "group": resource.group,
         "kind": resource.plural,
-        "uid": trees.text(last, "metadata.uid"),
+        "uid": trees.text_at(last, "metadata.uid"),
     }
     return {
         "kind": "Status",

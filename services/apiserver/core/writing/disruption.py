@@ -29,13 +29,13 @@ _ALLOWED_CONDITION = "DisruptionAllowed"
 
 def pins_version(options: Json) -> bool:
     """Return whether DeleteOptions have a resourceVersion precondition."""
-    return bool(trees.text(options, "preconditions.resourceVersion"))
+    return bool(trees.text_at(options, "preconditions.resourceVersion"))
 
 
 def with_version_precondition(options: Json, pod: Json) -> Json:
     """Add the pod's current resourceVersion to the DeleteOptions as a precondition."""
-    version = trees.text(pod, "metadata.resourceVersion")
-    preconditions = {**trees.members(options, "preconditions"), "resourceVersion": version}
+    version = trees.text_at(pod, "metadata.resourceVersion")
+    preconditions = {**trees.dict_at(options, "preconditions"), "resourceVersion": version}
     return {**options, "preconditions": preconditions}
 
 
@@ -45,9 +45,9 @@ def with_disruption_target(pod: Json, options: Json, resource: Resource, now: da
     meta.check_preconditions(
         options.get("preconditions"), pod, replace(resource, plural=resource.kind)
     )
-    status = trees.members(pod, "status")
+    status = trees.dict_at(pod, "status")
     updated = conditions.put(
-        trees.items(status, "conditions"),
+        trees.list_at(status, "conditions"),
         "DisruptionTarget",
         "True",
         now=now,
@@ -61,28 +61,31 @@ def may_become_ready(pod: Json) -> bool:
     """Return whether a pod that ignores PDBs now could still become ready."""
     return (
         can_ignore_pdb(pod)
-        and trees.text(pod, "status.phase") == "Pending"
+        and trees.text_at(pod, "status.phase") == "Pending"
         and not _is_terminating(pod)
     )
 
 
 def can_ignore_pdb(pod: Json) -> bool:
     """Return whether a pod can be evicted regardless of PDBs: terminating, finished or pending."""
-    return _is_terminating(pod) or trees.text(pod, "status.phase") in (*_TERMINAL_PHASES, "Pending")
+    return _is_terminating(pod) or trees.text_at(pod, "status.phase") in (
+        *_TERMINAL_PHASES,
+        "Pending",
+    )
 
 
 def _is_terminating(pod: Json) -> bool:
-    return bool(trees.text(pod, "metadata.deletionTimestamp"))
+    return bool(trees.text_at(pod, "metadata.deletionTimestamp"))
 
 
 def allows_unhealthy(pdb: Json, pod: Json) -> bool:
     """Return whether an unready pod may be evicted without using up a disruption."""
-    if conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
+    if conditions.is_true(trees.list_at(pod, "status.conditions"), "Ready"):
         return False
-    if trees.text(pdb, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow":
+    if trees.text_at(pdb, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return True
-    desired = trees.count(pdb, "status.desiredHealthy")
-    return 0 < desired <= trees.count(pdb, "status.currentHealthy")
+    desired = trees.int_at(pdb, "status.desiredHealthy")
+    return 0 < desired <= trees.int_at(pdb, "status.currentHealthy")
 
 
 def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
@@ -92,13 +95,13 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
     status is invalid.
     """
     name = trees.name_of(pdb)
-    status = dict(trees.members(pdb, "status"))
-    if trees.count(status, "observedGeneration") < trees.count(pdb, "metadata.generation"):
+    status = dict(trees.dict_at(pdb, "status"))
+    if trees.int_at(status, "observedGeneration") < trees.int_at(pdb, "metadata.generation"):
         raise stale_status_error(name)
-    allowed = trees.count(status, "disruptionsAllowed")
+    allowed = trees.int_at(status, "disruptionsAllowed")
     if allowed < 0:
         raise errors.forbidden(resource, name, "pdb disruptions allowed is negative")
-    disrupted = trees.members(status, "disruptedPods")
+    disrupted = trees.dict_at(status, "disruptedPods")
     if len(disrupted) > DISRUPTED_PODS_MAX:
         raise errors.forbidden(
             resource,
@@ -111,12 +114,12 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
     status["disruptedPods"] = {**disrupted, pod: timestamps.format(now)}
     if allowed == 1:  # this eviction uses up the last allowed disruption
         updated = conditions.put(
-            trees.items(status, "conditions"),
+            trees.list_at(status, "conditions"),
             _ALLOWED_CONDITION,
             "False",
             now=now,
             reason="InsufficientPods",
-            extra={"observedGeneration": trees.count(status, "observedGeneration")},
+            extra={"observedGeneration": trees.int_at(status, "observedGeneration")},
         )
         status["conditions"] = [{"message": "", **condition} for condition in updated]
     return {**pdb, "status": status}
@@ -130,9 +133,9 @@ def stale_status_error(pdb: str) -> TooManyRequests:
 
 def _why_no_disruption(status: Json) -> str:
     """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
-    healthy = trees.count(status, "currentHealthy")
-    desired = trees.count(status, "desiredHealthy")
-    condition = conditions.get(trees.items(status, "conditions"), _ALLOWED_CONDITION) or {}
+    healthy = trees.int_at(status, "currentHealthy")
+    desired = trees.int_at(status, "desiredHealthy")
+    condition = conditions.get(trees.list_at(status, "conditions"), _ALLOWED_CONDITION) or {}
     message = condition.get("message") if condition.get("status") == "False" else ""
     refusal = "does not allow evicting pods currently"
     if message and condition.get("reason") == "SyncFailed":

@@ -23,7 +23,7 @@ def complete(pod: Json, ranges: Iterable[Json]) -> None:
             ("containers", "container"),
             ("initContainers", "init container"),
         ):
-            for container in trees.items(pod, f"spec.{key}"):
+            for container in trees.list_at(pod, f"spec.{key}"):
                 messages.extend(_set_defaults(container, requests, limits, container_kind))
         if messages:
             annotations = trees.ensure(trees.ensure(pod, "metadata"), "annotations")
@@ -34,10 +34,10 @@ def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
     """Return a LimitRange's default requests and default limits for containers."""
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
-    for item in trees.items(limit_range, "spec.limits"):
+    for item in trees.list_at(limit_range, "spec.limits"):
         if item.get("type") == "Container":
-            requests |= trees.members(item, "defaultRequest")
-            limits |= trees.members(item, "default")
+            requests |= trees.dict_at(item, "defaultRequest")
+            limits |= trees.dict_at(item, "default")
     return requests, limits
 
 
@@ -50,10 +50,10 @@ def _set_defaults(
     default.
     """
     resources = trees.ensure(container, "resources")
-    if own_limits := trees.members(resources, "limits"):
-        resources["requests"] = {**own_limits, **trees.members(resources, "requests")}
+    if own_limits := trees.dict_at(resources, "limits"):
+        resources["requests"] = {**own_limits, **trees.dict_at(resources, "requests")}
     for key, defaults in (("requests", requests), ("limits", limits)):
-        current = trees.members(resources, key)
+        current = trees.dict_at(resources, key)
         missing = {name: amount for name, amount in defaults.items() if name not in current}
         if missing:
             resources[key] = {**current, **missing}
@@ -65,7 +65,7 @@ def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Js
     """Return an object's violations of the first LimitRange that it violates."""
     for limit_range in ranges:
         messages: list[str] = []
-        for item in trees.items(limit_range, "spec.limits"):
+        for item in trees.list_at(limit_range, "spec.limits"):
             for requests, limits in _amounts_limited_by(group_resource, obj, item):
                 messages.extend(_item_violations(item, requests, limits))
         if messages:
@@ -84,25 +84,25 @@ def _amounts_limited_by(
     """Yield the (requests, limits) pairs that a LimitRange item applies to."""
     match group_resource, item.get("type"):
         case quota.CLAIMS, "PersistentVolumeClaim":
-            yield trees.members(obj, "spec.resources.requests"), None
+            yield trees.dict_at(obj, "spec.resources.requests"), None
         case quota.PODS, "Container":
             for key in ("containers", "initContainers"):
-                for container in trees.items(obj, f"spec.{key}"):
-                    resources = trees.members(container, "resources")
-                    yield trees.members(resources, "requests"), trees.members(resources, "limits")
+                for container in trees.list_at(obj, f"spec.{key}"):
+                    resources = trees.dict_at(container, "resources")
+                    yield trees.dict_at(resources, "requests"), trees.dict_at(resources, "limits")
         case quota.PODS, "Pod":
-            pod = {"spec": trees.without(trees.members(obj, "spec"), "overhead")}
+            pod = {"spec": trees.without(trees.dict_at(obj, "spec"), "overhead")}
             yield quota.pod_total(pod, "requests"), quota.pod_total(pod, "limits")
 
 
 def _item_violations(item: Json, requests: Requests, limits: Limits) -> Iterator[str]:
     """Yield the violations of one LimitRange item's minimums, maximums and ratios."""
     type_ = item["type"]
-    for name, minimum in sorted(trees.members(item, "min").items()):
+    for name, minimum in sorted(trees.dict_at(item, "min").items()):
         detail = _below_min(minimum, requests.get(name), (limits or {}).get(name))
         if detail:
             yield f"minimum {name} usage per {type_} is {minimum}{detail}"
-    for name, maximum in sorted(trees.members(item, "max").items()):
+    for name, maximum in sorted(trees.dict_at(item, "max").items()):
         if limits is None:
             detail = _above_max(maximum, "request", requests.get(name))
         else:
@@ -113,7 +113,7 @@ def _item_violations(item: Json, requests: Requests, limits: Limits) -> Iterator
             yield f"maximum {name} usage per {type_} is {maximum}{detail}"
     if limits is None:
         return
-    for name, ratio in sorted(trees.members(item, "maxLimitRequestRatio").items()):
+    for name, ratio in sorted(trees.dict_at(item, "maxLimitRequestRatio").items()):
         detail = _above_ratio(ratio, requests.get(name), limits.get(name))
         if detail:
             yield f"{name} max limit to request ratio per {type_} is {ratio}, but {detail}"

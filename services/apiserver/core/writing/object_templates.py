@@ -106,7 +106,7 @@ class ObjectTemplates:
         entries = metadata.get("managedFields") or ()
         metadata["managedFields"] = [{**entry, "time": _TIME_PLACEHOLDER} for entry in entries]
         tree = {**obj, "metadata": metadata}
-        if conditions := trees.items(obj, "status.conditions"):
+        if conditions := trees.list_at(obj, "status.conditions"):
             timed = [
                 {**condition, "lastTransitionTime": _TIME_PLACEHOLDER} for condition in conditions
             ]

@@ -148,7 +148,7 @@ def names_containers(obj: Json, writer: Manager) -> bool:
 
 def _names_containers(fields: Fields) -> bool:
     """Whether a field set has a container's `name`, and not just a field such as its image."""
-    containers = trees.members(fields, f"{_TEMPLATE_FIELD}.f:spec.f:containers")
+    containers = trees.dict_at(fields, f"{_TEMPLATE_FIELD}.f:spec.f:containers")
     return any("f:name" in container for container in containers.values())
 
 

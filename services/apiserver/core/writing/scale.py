@@ -6,7 +6,7 @@ A Scale is never stored. `view` derives it from its workload, and `apply` writes
 Throughout, `obj` is the workload, also called the Scale's *parent*, and `served` is its resource
 type. A custom resource keeps its replica counts and selector at the `Paths` that its CRD declares.
 
-`trees.at`, `trees.count` and `trees.members` return the value, integer or object at a dotted JSON
+`trees.at`, `trees.int_at` and `trees.dict_at` return the value, integer or object at a dotted JSON
 path; if it is missing, they return None, 0 and {}. `entries` converts managedFields to and from
 `Managers`, a dictionary from each field manager to what it owns (`Owned`: a field set and a time).
 """
@@ -59,7 +59,7 @@ def view(obj: Json, served: ResourceType) -> Json:
         desired, current, selector = paths.view(obj)
         custom_status = {"replicas": current, **({"selector": selector} if selector else {})}
         return _build_scale(obj, UNSET_REPLICAS if desired is None else desired, custom_status)
-    status: Json = {"replicas": trees.count(obj, "status.replicas")}
+    status: Json = {"replicas": trees.int_at(obj, "status.replicas")}
     selector = trees.at(obj, "spec.selector")
     if selector is not None:
         parsed = (
@@ -68,7 +68,7 @@ def view(obj: Json, served: ResourceType) -> Json:
             else labels.from_label_selector(selector)
         )
         status["selector"] = str(parsed)
-    return _build_scale(obj, trees.count(obj, "spec.replicas"), status)
+    return _build_scale(obj, trees.int_at(obj, "spec.replicas"), status)
 
 
 def read(obj: Json, served: ResourceType) -> Json:
@@ -89,7 +89,7 @@ def _custom_paths(served: ResourceType) -> Paths | None:
 
 
 def _build_scale(obj: Json, replicas: int, status: Json) -> Json:
-    metadata = trees.members(obj, "metadata")
+    metadata = trees.dict_at(obj, "metadata")
     return {
         "kind": SCALE.kind,
         "apiVersion": SCALE.api_version,
@@ -207,12 +207,12 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
     The Scale's uid and resourceVersion, if set, become the update's preconditions. Raises
     BadRequest if its replicas are unset, and Invalid for negative ones or bad metadata.
     """
-    scale_metadata = trees.members(scale, "metadata")
-    metadata = dict(trees.members(obj, "metadata"))
+    scale_metadata = trees.dict_at(scale, "metadata")
+    metadata = dict(trees.dict_at(obj, "metadata"))
     for key in ("uid", "resourceVersion"):
         if scale_metadata.get(key):
             metadata[key] = scale_metadata[key]
-    replicas = trees.count(scale, "spec.replicas")
+    replicas = trees.int_at(scale, "spec.replicas")
     if replicas == UNSET_REPLICAS and (paths := _custom_paths(served)) is not None:
         raise paths.empty_replicas_error()
     causes = [] if _custom_paths(served) else [*meta.validate_metadata(scale, SCALE, Scales())]
@@ -226,4 +226,4 @@ def _with_replicas(obj: Json, replicas: int, served: ResourceType) -> Json:
     paths = _custom_paths(served)
     if paths is not None:
         return paths.set(obj, replicas)
-    return {**obj, "spec": {**trees.members(obj, "spec"), "replicas": replicas}}
+    return {**obj, "spec": {**trees.dict_at(obj, "spec"), "replicas": replicas}}

@@ -112,7 +112,7 @@ def _raise_if_any(
         causes = revise(causes)
     if not causes:
         return
-    name = trees.name_of(obj) or trees.text(obj, "metadata.generateName")
+    name = trees.name_of(obj) or trees.text_at(obj, "metadata.generateName")
     if resource.group == "events.k8s.io":  # Kubernetes names the internal kind
         resource = replace(resource, group="")
     raise errors.invalid(resource, name, list(dict.fromkeys(causes))[:CAUSES_MAX])

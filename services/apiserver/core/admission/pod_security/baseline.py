@@ -74,7 +74,7 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
     is_pod_bad, bad_containers, forbidden_values = _forbidden_profiles(spec, "appArmorProfile")
     forbidden_annotations = sorted(
         f"{name}={_go_quoted(value)}"
-        for name, value in trees.members(metadata, "annotations").items()
+        for name, value in trees.dict_at(metadata, "annotations").items()
         if name.startswith(_APPARMOR_ANNOTATION_PREFIX)
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
@@ -141,7 +141,7 @@ def host_namespaces(_: Json, spec: Json) -> Finding | None:
 
 def host_path_volumes(_: Json, spec: Json) -> Finding | None:
     """Forbid hostPath volumes."""
-    volumes = trees.items(spec, "volumes")
+    volumes = trees.list_at(spec, "volumes")
     volume_names = parts.names(volume for volume in volumes if volume.get("hostPath") is not None)
     return (
         Finding("hostPath volumes", parts.format_names(volume_names, "volume"))
@@ -168,7 +168,7 @@ def host_ports(_: Json, spec: Json) -> Finding | None:
 
 
 def _ports(container: Json) -> list[Json]:
-    return trees.items(container, "ports")
+    return trees.list_at(container, "ports")
 
 
 def probed_hosts(_: Json, spec: Json) -> Finding | None:
@@ -196,7 +196,7 @@ def _probe_and_hook_hosts(container: Json) -> Iterator[str]:
     probes = ("livenessProbe", "readinessProbe", "startupProbe")
     for path in (*probes, "lifecycle.postStart", "lifecycle.preStop"):
         for action in ("httpGet", "tcpSocket"):
-            if host := trees.text(container, f"{path}.{action}.host"):
+            if host := trees.text_at(container, f"{path}.{action}.host"):
                 yield host
 
 
@@ -271,7 +271,7 @@ selinux_options_31: Final = partial(_selinux, (*_SELINUX_TYPES, "container_engin
 
 def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
     """Forbid disabling seccomp through the legacy annotations."""
-    annotations = trees.members(metadata, "annotations")
+    annotations = trees.dict_at(metadata, "annotations")
     keys = (
         well_known.POD_SECCOMP,
         *(f"{_SECCOMP_ANNOTATION_PREFIX}{container.get('name')}" for container in containers(spec)),

@@ -1,7 +1,7 @@
 """Evaluates a namespace's Pod Security policy on a pod, a pod template, or existing pods.
 
 A `Policy` has a `Level`, such as `baseline:latest`, for each mode: enforce, audit and warn.
-`trees.members` and `trees.items` return the JSON object or list at a dotted path.
+`trees.dict_at` and `trees.list_at` return the JSON object or list at a dotted path.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/admission/admission.go.
 """
@@ -36,8 +36,8 @@ def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: 
 
     `faults` are the errors in the namespace's Pod Security labels.
     """
-    metadata = trees.members(pod, "metadata")
-    spec = trees.members(pod, "spec")
+    metadata = trees.dict_at(pod, "metadata")
+    spec = trees.dict_at(pod, "spec")
     verdict = Verdict()
     if faults:
         errors = [f"{cause.field}: {cause.message}" for cause in faults]
@@ -74,17 +74,17 @@ def _would_violate(level: Level, violations: str) -> str:
 def is_significant_update(new: Json | None, old: Json | None) -> bool:
     """Return whether an update must be evaluated: it changes an image or adds a container."""
     for path in ("spec.containers", "spec.initContainers"):
-        new_images = [container.get("image") for container in trees.items(new, path)]
-        old_images = [container.get("image") for container in trees.items(old, path)]
+        new_images = [container.get("image") for container in trees.list_at(new, path)]
+        old_images = [container.get("image") for container in trees.list_at(old, path)]
         if new_images != old_images:
             return True
     path = "spec.ephemeralContainers"
     old_image_by_name = {
-        container.get("name"): container.get("image") for container in trees.items(old, path)
+        container.get("name"): container.get("image") for container in trees.list_at(old, path)
     }
     return any(
         old_image_by_name.get(container.get("name"), "") != container.get("image")
-        for container in trees.items(new, path)
+        for container in trees.list_at(new, path)
     )
 
 
@@ -94,7 +94,7 @@ def prioritize_pods(pods: Iterable[Json]) -> list[Json]:
     replicas = list[Json]()
     seen_owners = set[str]()
     for pod in pods:
-        references = trees.items(pod, "metadata.ownerReferences")
+        references = trees.list_at(pod, "metadata.ownerReferences")
         owner = next((ref.get("uid") or "" for ref in references if ref.get("controller")), None)
         if owner is not None and owner in seen_owners:
             replicas.append(pod)
@@ -117,8 +117,8 @@ class ExistingPodsCheck:
 
     def check(self, pod: Json) -> None:
         """Evaluate one pod and record its violations."""
-        spec = trees.members(pod, "spec")
-        findings = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
+        spec = trees.dict_at(pod, "spec")
+        findings = evaluate.findings(self._level, trees.dict_at(pod, "metadata"), spec)
         if findings:
             reasons = ", ".join(finding.reason for finding in findings)
             name = trees.name_of(pod)

@@ -59,7 +59,7 @@ def format_subjects(item_names: Sequence[str], *, pod: bool) -> str:
 
 def is_windows(spec: Json) -> bool:
     """Return whether this is a Windows pod, to which many checks do not apply."""
-    return trees.text(spec, "os.name") == "windows"
+    return trees.text_at(spec, "os.name") == "windows"
 
 
 def has_user_namespace(spec: Json) -> bool:

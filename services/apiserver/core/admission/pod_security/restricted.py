@@ -108,7 +108,7 @@ def volumes(_: Json, spec: Json) -> Finding | None:
     """Allow only the volume types in `_ALLOWED_VOLUMES`."""
     bad_volumes = list[str]()
     forbidden_types = set[str]()
-    for volume in trees.items(spec, "volumes"):
+    for volume in trees.list_at(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _ALLOWED_VOLUMES):
             bad_volumes.append(volume.get("name") or "")
             volume_types = (key for key in _FORBIDDEN_VOLUMES if volume.get(key) is not None)

@@ -29,7 +29,7 @@ class Binding:
     def __init__(self, tree: Json) -> None:
         self.name = trees.name_of(tree)
         self.param_ref: Json | None = trees.at(tree, "spec.paramRef")
-        self.actions: list[str] = trees.items(tree, "spec.validationActions")
+        self.actions: list[str] = trees.list_at(tree, "spec.validationActions")
         resources = trees.at(tree, "spec.matchResources")
         self.matcher = None if resources is None else Matcher(resources)
 
@@ -41,7 +41,7 @@ class Hook(Generic[E]):
         self.name = trees.name_of(tree)
         self.param_kind: Json | None = trees.at(tree, "spec.paramKind")
         self.ignores_faults = trees.at(tree, "spec.failurePolicy") == "Ignore"
-        self.matcher = Matcher(trees.members(tree, "spec.matchConstraints"))
+        self.matcher = Matcher(trees.dict_at(tree, "spec.matchConstraints"))
         self.is_static = STATIC in tree
         self.bindings = bindings
         self._tree = tree
@@ -65,7 +65,7 @@ class Hooks(HookIndex[Hook[E]]):
         """
         bound: dict[tuple[str, bool], list[Binding]] = {}  # by (policy name, is static)
         for tree in bindings:
-            key = trees.text(tree, "spec.policyName"), STATIC in tree
+            key = trees.text_at(tree, "spec.policyName"), STATIC in tree
             bound.setdefault(key, []).append(Binding(tree))
         hooks = []
         for tree in policies:

@@ -39,19 +39,19 @@ class MutatingPolicy:
     """The compiled variables, match conditions and mutations of a policy."""
 
     def __init__(self, policy: Json) -> None:
-        spec = trees.members(policy, "spec")
+        spec = trees.dict_at(policy, "spec")
         compiler = Compiler(params=spec.get("paramKind") is not None)
-        for variable in trees.items(spec, "variables"):
+        for variable in trees.list_at(spec, "variables"):
             compiler.define(variable["name"], variable["expression"])
         self.ignores_faults = spec.get("failurePolicy") == "Ignore"
         self.is_reinvocable = spec.get("reinvocationPolicy") == "IfNeeded"
         self._variables = compiler.variables
         self._conditions = {
             condition["name"]: compiler.compile(condition["expression"], (BOOL,))
-            for condition in trees.items(spec, "matchConditions")
+            for condition in trees.list_at(spec, "matchConditions")
         }
         self.mutations = [
-            _compile_mutation(compiler, mutation) for mutation in trees.items(spec, "mutations")
+            _compile_mutation(compiler, mutation) for mutation in trees.list_at(spec, "mutations")
         ]
 
     def matches_conditions(self, values: Values) -> bool:

@@ -26,13 +26,13 @@ def named_kinds(
     `find` looks up a resource by group, version and plural.
     """
     kinds: set[Resource] = set()
-    for rule in trees.items(policy, "spec.matchConstraints.resourceRules"):
-        groups = trees.items(rule, "apiGroups")
-        versions = trees.items(rule, "apiVersions")
+    for rule in trees.list_at(policy, "spec.matchConstraints.resourceRules"):
+        groups = trees.list_at(rule, "apiGroups")
+        versions = trees.list_at(rule, "apiVersions")
         if any("*" in text for text in (*groups, *versions)):
             continue
         # `isalnum` leaves out wildcards and subresources, such as `*` and `pods/status`.
-        plurals = [text for text in trees.items(rule, "resources") if text.isalnum()]
+        plurals = [text for text in trees.list_at(rule, "resources") if text.isalnum()]
         for gvr in product(sorted(groups), sorted(versions), sorted(plurals)):
             resource = find(*gvr)
             if resource is not None and len(kinds) < KINDS_MAX:
@@ -66,7 +66,7 @@ def _type_errors(
             types["params"] = params
         has_params = trees.at(policy, "spec.paramKind") is not None
         compiler = Compiler(params=has_params, types=types)
-        for variable in trees.items(policy, "spec.variables"):
+        for variable in trees.list_at(policy, "spec.variables"):
             compiler.define(variable["name"], variable["expression"])
         if issues := compiler.compile(text).issues:
             errors.append(f"{name}: {issues}\n")
@@ -75,15 +75,15 @@ def _type_errors(
 
 def is_checked(policy: Json) -> bool:
     """Return whether the policy's current generation has been type-checked."""
-    status = trees.members(policy, "status")
-    generation = trees.count(policy, "metadata.generation")
+    status = trees.dict_at(policy, "status")
+    generation = trees.int_at(policy, "metadata.generation")
     return "typeChecking" in status and status.get("observedGeneration") == generation
 
 
 def status(policy: Json, type_warnings: Sequence[Json]) -> Json:
     """Return the policy's status with the type-checking warnings."""
     return {
-        **trees.members(policy, "status"),
-        "observedGeneration": trees.count(policy, "metadata.generation"),
+        **trees.dict_at(policy, "status"),
+        "observedGeneration": trees.int_at(policy, "metadata.generation"),
         "typeChecking": {"expressionWarnings": [*type_warnings]} if type_warnings else {},
     }

@@ -68,15 +68,15 @@ class ValidatingPolicy:
     """The compiled variables, match conditions, validations and audit annotations of a policy."""
 
     def __init__(self, policy: Json) -> None:
-        spec = trees.members(policy, "spec")
+        spec = trees.dict_at(policy, "spec")
         compiler = Compiler(params=spec.get("paramKind") is not None)
-        for variable in trees.items(spec, "variables"):
+        for variable in trees.list_at(spec, "variables"):
             compiler.define(variable["name"], variable["expression"])
         self.ignores_faults = spec.get("failurePolicy") == "Ignore"
         self._variables = compiler.variables
         self._conditions = {
             condition["name"]: compiler.compile(condition["expression"], (BOOL,))
-            for condition in trees.items(spec, "matchConditions")
+            for condition in trees.list_at(spec, "matchConditions")
         }
         self._validations = [
             _Validation(
@@ -84,11 +84,11 @@ class ValidatingPolicy:
                 expression=compiler.compile(validation["expression"], (BOOL,)),
                 message_expression=_compile_message(compiler, validation.get("messageExpression")),
             )
-            for validation in trees.items(spec, "validations")
+            for validation in trees.list_at(spec, "validations")
         ]
         self._annotations = {
             annotation["key"]: compiler.compile(annotation["valueExpression"], (STRING, NULL))
-            for annotation in trees.items(spec, "auditAnnotations")
+            for annotation in trees.list_at(spec, "auditAnnotations")
         }
 
     def evaluate(self, values: Mapping[str, Any]) -> PolicyResult:
