@@ -146,13 +146,18 @@ def _wrong_type(value: Any, expected: str) -> _PendingProblem:
 
 @cache
 def _normaliser(type_: Type) -> _Handler:
-    """Return a type's normaliser; its tables are filled on the first call, so types may recurse."""
+    """Return the function that normalises values of a type."""
     if type_.json.startswith(SCHEMA_OR):
         return _schema_or_normaliser(type_)
     if type_.json:
         return _form_handler(
             scalars.CANONICAL[type_.json], aborts_decoding=type_.json in scalars.CUSTOM_UNMARSHALED
         )
+    return _struct_normaliser(type_)
+
+
+def _struct_normaliser(type_: Type) -> _Handler:
+    """Return an object's normaliser. Its tables are filled on first use, so types may recurse."""
     # Fast path: most fields are strings, so they are checked inline.
     strings_dropped_if_empty: set[str] = set()
     strings_kept_if_empty: set[str] = set()
@@ -267,9 +272,10 @@ def _fill_tables(
     """Sort a type's fields into the lookup tables of its normaliser."""
     for field in type_.fields.values():
         if field.is_single and field.scalar is Scalar.STRING:
-            (strings_dropped_if_empty if _drops_zero(field) else strings_kept_if_empty).add(
-                field.json
-            )
+            if _drops_zero(field):
+                strings_dropped_if_empty.add(field.json)
+            else:
+                strings_kept_if_empty.add(field.json)
         else:
             handlers[field.json] = _field_handler(field)
         default = _default(field)
