@@ -82,7 +82,7 @@ class PodSecurity:
         from ..core.admission.pod_security import enforcement
 
         is_pod_update = is_pod and attributes.old
-        if is_pod_update and not enforcement.is_significant_update(attributes.new, attributes.old):
+        if is_pod_update and not enforcement.changes_images(attributes.new, attributes.old):
             return
         group_resource = (attributes.resource.group, attributes.resource.plural)
         pod = attributes.new if is_pod else templates.template_of(group_resource, attributes.new)
@@ -91,7 +91,10 @@ class PodSecurity:
         if trees.text_at(pod, "spec.runtimeClassName") in self._exempt_runtime_classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
-        verdict = enforcement.evaluate_pod(pod, policy, label_errors, is_pod=is_pod)
+        if is_pod:
+            verdict = enforcement.evaluate_pod(pod, policy, label_errors)
+        else:
+            verdict = enforcement.evaluate_template(pod, policy, label_errors)
         for key, text in verdict.annotations.items():
             request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:

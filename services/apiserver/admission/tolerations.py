@@ -1,7 +1,6 @@
 """The admission plugins that add or restrict the tolerations of pods.
 
-`attributes.new` is the request's pod as JSON, which `admit` changes in place. `trees.dict_at` and
-`trees.list_at` return the object or the list at a dotted path, or an empty one.
+`attributes.new` is the request's pod as JSON, which `admit` changes in place.
 
 A plugin's `cache_key` stands for all that its result depends on besides the pod: "" if there is
 nothing else, and None if the result must not be cached.

@@ -10,7 +10,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..auth.authz import Authorizers
 from ..backends.webhooks.client import Webhooks
 from ..core.served_resources import ServedResources
-from ..core.webhooks.outcomes import Record
+from ..core.webhooks.outcomes import OutcomeRecorder
 from .summary import Manifests, Objects
 from .webhook_metrics import WebhookMetrics
 
@@ -28,7 +28,7 @@ class WebhookSettings:
     ids: Ids
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for match conditions; available once the server is serving."""
-    record: Record
+    record: OutcomeRecorder
     """Receives the outcome of each call, for the Events about failing webhooks."""
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)
     manifests: Manifests = field(default_factory=Manifests)

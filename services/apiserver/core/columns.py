@@ -1,6 +1,6 @@
 """Columns of kubectl's tables, and how kubectl prints ages, labels and lists.
 
-A `path` names a field with dots, such as `status.phase`. The `trees` module reads the value there.
+A `path` names a field with dots, such as `status.phase`.
 
 Source: Kubernetes pkg/printers/internalversion/printers.go and util/duration.
 """

@@ -3,8 +3,8 @@
 An event wakes only the fan-out, which writes to a limited number of clients per event loop
 iteration, so that a widely watched change does not block other requests.
 
-Each client has a `Broadcast`, and they share one `FanOut`. A watch is "cut" when the server must
-end it, because its client fell too far behind or the cache was refilled.
+Each client has a `Broadcast`, and they share one `FanOut`. The server ends a watch if its client
+falls too far behind or the cache is refilled.
 """
 
 import asyncio
@@ -79,7 +79,7 @@ class Broadcast:
         self._has_failed = False
         """An event could not be sent, so the client must restart the watch."""
         self._needs_attention = asyncio.Event()
-        """Wakes `run` when the client is slow, the watch is cut, or `send` has failed."""
+        """Wakes `run` when the client is slow, the watch must end, or `send` has failed."""
 
     async def run(self) -> None:
         """Stream events until the watch ends or the client disconnects."""
@@ -91,7 +91,7 @@ class Broadcast:
             for batch in watch.initial_batches():
                 await reply.write(b"".join([self._encode_event(item) for item in batch]))
             watch.listen(self._enqueue)  # calls it now, and whenever events are pending
-            while not watch.is_cut:
+            while not watch.must_end:
                 wake_at = min(watch.deadline, loop.time() + BOOKMARK_INTERVAL_S)
                 try:
                     async with asyncio.timeout_at(wake_at):
@@ -118,7 +118,7 @@ class Broadcast:
         self._is_queued = False
         if self._is_over:
             return
-        if self._watch.is_cut or not self._reply.is_writable:
+        if self._watch.must_end or not self._reply.is_writable:
             self._needs_attention.set()
             return
         items = self._watch.take()

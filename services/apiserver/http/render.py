@@ -34,7 +34,7 @@ from ..reading.reader import Listed
 from ..reading.watching import Bookmark, WatchItem
 from ..wire import decode, protobuf
 from ..wire.body import ListBody
-from ..wire.encoding import json_items_of, protobuf_of, rest_json
+from ..wire.encoding import json_items_encoding, protobuf_encoding, rest_json
 from ..wire.messages import JSON_TYPE, Response
 from ..wire.negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
 
@@ -79,7 +79,7 @@ class Renderer:
 
     def render_entry(self, entry: Entry) -> Response:
         """Render a cache entry as protobuf."""
-        return Response(200, protobuf_of(self._served).body(entry), PROTOBUF_TYPE)
+        return Response(200, protobuf_encoding(self._served).body(entry), PROTOBUF_TYPE)
 
     def render_object(self, raw: bytes, status: int = 200) -> Response:
         """Render one object or a Status."""
@@ -205,7 +205,7 @@ class Renderer:
         if self._form.media_type != PROTOBUF_TYPE:
             raw = self._with_nulls(versions.json_of(delivery.entry, self._served))
             return json_line(delivery.type, raw)
-        body = protobuf_of(self._served).body(delivery.entry)
+        body = protobuf_encoding(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 
     def _encode_event(self, event_type: str, obj: Json) -> bytes:
@@ -267,7 +267,7 @@ def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
 
 async def json_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list as JSON."""
-    encoding = json_items_of(served)
+    encoding = json_items_encoding(served)
     metadata = list_result.metadata
     if isinstance(served, CustomResource):
         metadata = {"continue": "", **metadata}
@@ -293,7 +293,7 @@ async def _encode_items(list_result: Listed, encoding: Encoding) -> int:
 
 async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list in protobuf. Its length prefix requires encoding every object first."""
-    encoding: Encoding = protobuf_of(served)
+    encoding: Encoding = protobuf_encoding(served)
     metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], list_result.metadata)
     list_head = wire.list_head(metadata)
     size = len(list_head) + await _encode_items(list_result, encoding)
@@ -303,11 +303,13 @@ async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
 
 async def yaml_list(list_result: Listed, served: ResourceType) -> bytes:
     """Return a list as YAML, item by item, since each takes about a millisecond."""
-    encoding = json_items_of(served)
+    encoding = json_items_encoding(served)
     chunks = ["apiVersion: ", served.resource.api_version, "\nitems:"]
     head_length = len(chunks)
     for entry in list_result.items:
-        chunks.append("\n- " + _to_yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
+        chunks.append(
+            "\n- " + _to_yaml(orjson.loads(encoding.encode_item(entry))).replace("\n", "\n  ")
+        )
         if len(chunks) % YAML_BATCH_SIZE == 0:
             await asyncio.sleep(0)
     is_empty = len(chunks) == head_length

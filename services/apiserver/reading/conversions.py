@@ -25,7 +25,7 @@ from ..core.custom.kind import CustomResource
 from ..core.custom.versions import RESPONSES_MAX, Unconverted
 from ..core.watching.entry import Entry
 from ..core.watching.unreadable import KEYS_SHOWN_MAX
-from ..core.webhooks.outcomes import Outcome, Record
+from ..core.webhooks.outcomes import Outcome, OutcomeRecorder
 from ..core.writing import versions
 
 TIMEOUT_S: Final = 30.0
@@ -52,7 +52,7 @@ class Conversions:
         ids: Ids,
         tasks: asyncio.TaskGroup,
         report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
-        record: Record = lambda outcome: None,
+        record: OutcomeRecorder = lambda outcome: None,
     ) -> None:
         """`report` receives the keys of stored objects that failed conversion, and the reason.
 
@@ -135,6 +135,11 @@ async def ensure_converted(
         remaining = [entry for entry, _ in missing]
 
 
+def raise_if_unconverted(entry: Entry, served: CustomResource) -> None:
+    """Raise Unconverted if an entry still needs the webhook to be read in the served version."""
+    versions.json_of(entry, served)
+
+
 def _find_unconverted(
     entries: Iterable[Entry], served: CustomResource
 ) -> list[tuple[Entry, Unconverted]]:
@@ -142,7 +147,7 @@ def _find_unconverted(
     missing = []
     for entry in entries:
         try:
-            versions.json_of(entry, served)  # called only to see whether it raises
+            raise_if_unconverted(entry, served)
         except Unconverted as unconverted:
             missing.append((entry, unconverted))
     return missing

@@ -4,8 +4,8 @@ The watch cache holds each object (an `Entry`) in its stored version, but a sele
 the requested version. `split_selection` therefore takes the field selector away from the cache, and
 `ConvertedFields` applies it afterwards.
 
-`served` is the resource in the requested version, and `fields_of` extracts an object's selectable
-fields. A `Delivery` is a watch event; its `previous` is the object before a modification.
+`served` is the resource in the requested version. A `Delivery` is a watch event; its `previous` is
+the object before a modification.
 """
 
 from dataclasses import replace
@@ -29,15 +29,15 @@ class ConvertedFields:
     """
 
     def __init__(
-        self, served: CustomResource, selector: FieldSelector, fields_of: FieldsOf
+        self, served: CustomResource, selector: FieldSelector, extract_fields: FieldsOf
     ) -> None:
         self._served = served
         self._selector = selector
-        self._fields_of = fields_of
+        self._extract_fields = extract_fields
 
     def match(self, entry: Entry) -> bool:
         """Return whether an object is selected."""
-        fields = self._fields_of(orjson.loads(versions.json_of(entry, self._served)))
+        fields = self._extract_fields(orjson.loads(versions.json_of(entry, self._served)))
         return self._selector.matches(lambda name: fields.get(name, ""))
 
     def filter_event(self, event: Delivery) -> Delivery | None:
@@ -61,12 +61,12 @@ class ConvertedFields:
 
 
 def split_selection(
-    served: ResourceType, selection: Selection, fields_of: FieldsOf
+    served: ResourceType, selection: Selection, extract_fields: FieldsOf
 ) -> tuple[Selection, ConvertedFields | None]:
     """Split a selection into the part for stored objects and the part that needs conversion."""
     if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return selection, None
     if selection.by_fields is None or versions.stored_as(served) == served.resource:
         return selection, None
-    converted = ConvertedFields(served, selection.by_fields, fields_of)
+    converted = ConvertedFields(served, selection.by_fields, extract_fields)
     return replace(selection, by_fields=None), converted

@@ -1,27 +1,23 @@
 """Watches of custom resources with a conversion webhook: events wait for the conversion.
 
-The sender, which writes the watch's response, calls `take` to get events. Each is a `Delivery` (a
-changed object) or a bookmark. Events queue up in `_pending`, and `take` returns those at the front
-whose objects are converted already. At the first that is not, a task calls the webhook for all
-pending objects, and then wakes the sender. `ensure_converted` returns nothing: it caches the
-converted objects, and `versions.json_of` then finds them.
+The code that writes a watch's response calls `take`, which cannot await a webhook. So events queue
+up, and `take` returns only those at the front whose objects are already converted. If any are left,
+a background task converts the objects of the whole queue, and then has `take` called again.
 
-A field selector may name fields that only the converted object has. So it is applied here, after
-the conversion. `_converted_selector` is None if the watch cache can do all the filtering.
+A converted object is cached in its watch cache entry, where the response's encoder finds it.
 """
 
 from collections.abc import Sequence
 
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.schema.scheme import ResourceType
 
-from ..core.custom.versions import Unconverted
+from ..core.custom.kind import CustomResource
+from ..core.custom.versions import Unconverted, WebhookConverter
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import Delivery
-from ..core.writing import versions
 from ..storage.cache import Caches
-from .conversions import ensure_converted
+from .conversions import ensure_converted, raise_if_unconverted
 from .converted_fields import split_selection
 from .watching import EventCounter, Watch, WatchItem, WatchOptions
 
@@ -29,17 +25,16 @@ log = get_logger("watching")
 
 
 class ConvertedWatch(Watch):
-    """A watch that delivers events in order, once their objects are converted."""
+    """A watch that delivers events in order, once their objects are converted.
 
-    _served: ResourceType
-    _pending: list[WatchItem]
-    _is_converting = False
-    _has_conversion_failed = False
+    From `Watch` it uses `_initial_entries`, the objects to send first as ADDED events; `_watcher`,
+    the subscription to the watch cache; and `_next_bookmark`, which returns one bookmark or none.
+    """
 
     def __init__(
         self,
         caches: Caches,
-        served: ResourceType,
+        served: CustomResource,
         selection: Selection,
         options: WatchOptions,
         after: int,
@@ -50,11 +45,12 @@ class ConvertedWatch(Watch):
     ) -> None:
         """Watch from the revision `after`. Raises Gone if its events are no longer available.
 
-        With `sends_initial_events`, the base class puts the current objects in `_initial_entries`.
         Call `prepare` before `take`.
         """
-        fields_of = caches.fields_of(versions.stored_as(served))
-        stored_selection, self._converted_selector = split_selection(served, selection, fields_of)
+        # A field selector names fields of the served version, but the watch cache holds the storage
+        # version. If the two differ, the selector is applied here, after the conversion.
+        extract_fields = caches.field_extractor(served.storage)
+        stored_selection, converted_selector = split_selection(served, selection, extract_fields)
         super().__init__(
             caches,
             served,
@@ -65,13 +61,17 @@ class ConvertedWatch(Watch):
             duration_s=duration_s,
             event_counter=event_counter,
         )
-
-    async def prepare(self, served: ResourceType) -> None:
-        """Convert the initial state. On ApiError the watch is closed and the error is raised."""
         self._served = served
-        self._pending = []
+        self._converted_selector = converted_selector
+        """None if the watch cache does all the filtering."""
+        self._pending: list[WatchItem] = []
+        self._is_converting = False
+        self._has_conversion_failed = False
+
+    async def prepare(self) -> None:
+        """Convert the initial objects. On ApiError the watch is closed and the error is raised."""
         try:
-            await ensure_converted(self._initial_entries, served)
+            await ensure_converted(self._initial_entries, self._served)
         except ApiError:
             self.close()
             raise
@@ -91,36 +91,40 @@ class ConvertedWatch(Watch):
         return self._take_converted()
 
     @property
-    def is_cut(self) -> bool:
-        """Whether the watch fell too far behind or conversion failed; the client must relist."""
-        return self._has_conversion_failed or super().is_cut
+    def must_end(self) -> bool:
+        """Whether the watch must be terminated, which includes after a failed conversion."""
+        return self._has_conversion_failed or super().must_end
 
     def _take_converted(self) -> Sequence[WatchItem]:
-        """Take the pending events up to the first unconverted one, and start converting that."""
+        """Take the pending events up to the first unconverted one; start converting the rest."""
         ready: list[WatchItem] = []
         taken_count = 0
         for item in self._pending:
-            filtered: WatchItem | None = item
-            if isinstance(item, Delivery):
+            selected: WatchItem | None = item
+            if isinstance(item, Delivery):  # a bookmark has no object to convert
                 try:
-                    versions.json_of(item.entry, self._served)  # only to raise Unconverted
+                    raise_if_unconverted(item.entry, self._served)
                     if self._converted_selector is not None:
-                        filtered = self._converted_selector.filter_event(item)
-                except Unconverted as missing:
-                    if not self._is_converting:
-                        self._is_converting = True
-                        missing.converter.tasks.create_task(
-                            self._convert_pending(), name="converted-watch"
-                        )
+                        selected = self._converted_selector.filter_event(item)
+                except Unconverted as unconverted:
+                    self._start_converting(unconverted.converter)
                     break
             taken_count += 1
-            if filtered is not None:
-                ready.append(filtered)
+            if selected is not None:
+                ready.append(selected)
         del self._pending[:taken_count]
         return ready
 
+    def _start_converting(self, webhook_client: WebhookConverter) -> None:
+        """Start `_convert_pending` in the background, unless it is already running."""
+        if self._is_converting:
+            return
+        self._is_converting = True
+        # A watch has no task group of its own, so the webhook client provides one.
+        webhook_client.tasks.create_task(self._convert_pending(), name="converted-watch")
+
     async def _convert_pending(self) -> None:
-        """Call the webhook for the pending events, and then wake the sender."""
+        """Call the webhook for all pending events, and then wake the caller of `take`."""
         changes = [item for item in self._pending if isinstance(item, Delivery)]
         entries = [item.entry for item in changes]
         # The field selector also needs the old objects, to see which ones start or stop matching.

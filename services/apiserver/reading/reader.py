@@ -143,7 +143,7 @@ class Reader:
         stored = versions.stored_as(served)
         # With a conversion webhook, a field selector can be applied only after the conversion.
         selection, converted_fields = split_selection(
-            served, selection, self._caches.fields_of(stored)
+            served, selection, self._caches.field_extractor(stored)
         )
         list_result = await self._list_unconverted(served, selection, options)
         self._caches.unreadable.check(stored, selection.namespace, selection.name)

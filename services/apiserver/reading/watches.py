@@ -70,7 +70,7 @@ class Watches:
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)
         duration_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
-        watch_class = Watch
+        watch_class: type[Watch] = Watch
         if isinstance(served, CustomResource) and served.definition.uses_webhook:
             from .converted_watching import ConvertedWatch
 
@@ -85,7 +85,7 @@ class Watches:
             duration_s=duration_s,
             event_counter=self._counters.setdefault(served.resource, EventCounter()),
         )
-        await watch.prepare(served)  # a ConvertedWatch converts its initial objects here
+        await watch.prepare()  # a ConvertedWatch converts its initial objects here
         return watch
 
     async def _start_point(self, options: WatchOptions) -> tuple[int, bool]:

@@ -108,7 +108,7 @@ class Watch:
         self.deadline = loop.time() + duration_s
         """The watch deadline, on the event loop's clock."""
 
-    async def prepare(self, served: ResourceType) -> None:
+    async def prepare(self) -> None:
         """Do nothing. `ConvertedWatch` overrides this to wait for the objects' conversion."""
 
     def initial_batches(self) -> Iterator[Batch]:
@@ -139,8 +139,8 @@ class Watch:
         return events
 
     @property
-    def is_cut(self) -> bool:
-        """Whether the watch fell too far behind and must be terminated."""
+    def must_end(self) -> bool:
+        """Whether the watch must be terminated, for example because it fell too far behind."""
         return self._watcher.is_cut
 
     def bookmark(self) -> Sequence[WatchItem]:
@@ -149,7 +149,7 @@ class Watch:
 
     def _next_bookmark(self) -> Sequence[WatchItem]:
         """Return a bookmark at the caches' revision, or nothing if the client must not get one."""
-        if not self.options.bookmarks or self.is_cut:
+        if not self.options.bookmarks or self.must_end:
             return ()
         is_cache_behind_client = self._caches.revision < self._start_revision
         if is_cache_behind_client:
@@ -182,7 +182,7 @@ class Watch:
                     continue
                 wake.clear()
                 yield self.take()
-                if self.is_cut:
+                if self.must_end:
                     return
         finally:
             self.close()

@@ -15,7 +15,7 @@ from ..reading.watching import Bookmark, WatchItem, raw_of
 from ..targets import Target
 from ..wire import protobuf
 from ..wire.decode import JSON_TYPE
-from ..wire.encoding import json_of, protobuf_of
+from ..wire.encoding import json_encoding, protobuf_encoding
 
 
 class Payload(Protocol):
@@ -47,7 +47,7 @@ class _Json:
         return raw
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
-        return json_of(served).of(entry)
+        return json_encoding(served).encode_item(entry)
 
     def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
         return raw_of(item, served)
@@ -80,7 +80,7 @@ class _Protobuf:
         return body
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
-        return protobuf_of(served).body(entry)
+        return protobuf_encoding(served).body(entry)
 
     def of_event(self, item: WatchItem, served: ResourceType) -> bytes:
         if isinstance(item, Bookmark):

@@ -144,7 +144,7 @@ class Caches:
         self._field_extractors[owner] = self._fields_of(*owner)
         return cache
 
-    def fields_of(self, resource: Resource) -> FieldsOf:
+    def field_extractor(self, resource: Resource) -> FieldsOf:
         """Return the function that extracts a resource's selectable fields."""
         self.of(resource)  # registers a custom resource on first use
         return self._field_extractors[resource.group, resource.plural]

@@ -6,8 +6,8 @@ that all responses share it. `served` is the resource in the API version that th
 `versions.written` converts stored JSON to that version, and `versions.json_of` does so for an
 entry, with caching.
 
-Each class here implements the protocol `Encoding`: `of` encodes an entry as an item of a list, and
-`separator` goes between the items.
+Each class here implements the protocol `Encoding`. Its `separator` goes between the items of a
+list.
 """
 
 from functools import cache
@@ -29,7 +29,7 @@ class StoredJson:
 
     separator = b","
 
-    def of(self, entry: Entry) -> bytes:
+    def encode_item(self, entry: Entry) -> bytes:
         return entry.raw
 
 
@@ -43,14 +43,14 @@ class ServedJson:
     def separator(self) -> bytes:
         return b","
 
-    def of(self, entry: Entry) -> bytes:
+    def encode_item(self, entry: Entry) -> bytes:
         return versions.json_of(entry, self.served)
 
 
 STORED_JSON: Final = StoredJson()
 
 
-def json_of(served: ResourceType) -> Encoding:
+def json_encoding(served: ResourceType) -> Encoding:
     """Return the JSON encoding of a served resource."""
     return STORED_JSON if versions.is_as_stored(served) else ServedJson(served)
 
@@ -83,7 +83,7 @@ class JsonItems:
             f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
         )
 
-    def of(self, entry: Entry) -> bytes:
+    def encode_item(self, entry: Entry) -> bytes:
         """Return an object's JSON without kind and apiVersion, which are always its first keys.
 
         Not cached.
@@ -99,9 +99,9 @@ class JsonItems:
 _built_in_items = cache(JsonItems)
 
 
-def json_items_of(served: ResourceType) -> Encoding:
+def json_items_encoding(served: ResourceType) -> Encoding:
     """Return the JSON encoding for the items of a REST list."""
-    return json_of(served) if isinstance(served, CustomResource) else _built_in_items(served)
+    return json_encoding(served) if isinstance(served, CustomResource) else _built_in_items(served)
 
 
 class Protobuf:
@@ -117,7 +117,7 @@ class Protobuf:
         """Return an object's bare protobuf message."""
         return entry.form(self._cache_key, self._encode)
 
-    def of(self, entry: Entry) -> bytes:
+    def encode_item(self, entry: Entry) -> bytes:
         """Return an object encoded as a list item."""
         return wire.list_item(self.message(entry))
 
@@ -132,6 +132,6 @@ class Protobuf:
 
 
 @cache
-def protobuf_of(served: ResourceType) -> Protobuf:
+def protobuf_encoding(served: ResourceType) -> Protobuf:
     """Return the protobuf encoding of a built-in resource; custom resources have none."""
     return Protobuf(served)

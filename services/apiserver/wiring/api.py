@@ -27,7 +27,7 @@ from ..backends.resource_metrics import ResourceMetrics
 from ..backends.sealed_logs import SealedLogs
 from ..config import Config
 from ..controllers.bootstrap import make_namespace
-from ..core.webhooks.outcomes import Record
+from ..core.webhooks.outcomes import OutcomeRecorder
 from ..operations import Operations
 from ..reading.component_statuses import Components
 from ..reading.computed import Computed
@@ -51,7 +51,7 @@ class WritePath:
     webhook_metrics: WebhookMetrics
 
 
-def build_write_path(base: Foundation, record_webhook_call: Record) -> WritePath:
+def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> WritePath:
     """Build the authorizers, the admission chain and the registry that runs it."""
     config = base.config
     # Admission needs the authorizers and the registry, which are built after its settings. The

@@ -23,7 +23,7 @@ from ..controllers.housekeeping import restart_on_error, skip_on_error
 from ..controllers.service_addresses import ensure_default_cidr
 from ..controllers.service_repair import Repair
 from ..controllers.webhook_events import WebhookEvents
-from ..core.webhooks.outcomes import Record
+from ..core.webhooks.outcomes import OutcomeRecorder
 from ..http.recording import Recorder
 from ..storage.compaction import compact_regularly, retry_after_compaction
 from ..storage.retention import HISTORY_S, expire_regularly
@@ -56,7 +56,7 @@ def build_bootstrap(base: Foundation) -> Bootstrap:
     )
 
 
-def start_webhook_events(base: Foundation, bootstrap: Bootstrap) -> Record:
+def start_webhook_events(base: Foundation, bootstrap: Bootstrap) -> OutcomeRecorder:
     """Start writing Events about webhooks; return the function that reports a call's outcome."""
     if not base.config.addons:  # a bare server, as for envtest, writes only what Kubernetes does
         return lambda outcome: None

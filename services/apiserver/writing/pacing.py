@@ -2,12 +2,13 @@
 
 Clients' writes queue here before their expensive part, for two reasons:
 
-- An iteration of the event loop runs every request that has arrived. With hundreds of busy writers
-  it would take a second, and a read or a watch event needs several iterations. So only a few
-  writes start in each.
-- The watch cache must keep up with the store. While it lags behind, no write starts.
+- One iteration of the event loop runs every request that has arrived. With hundreds of busy
+  writers, an iteration would take a second, and a read or a watch event needs several iterations.
+  So only a few writes start per iteration.
+- The watch cache must keep up with the store. While the cache lags behind, no write starts.
 
-A write holds its place for only one iteration once it starts, so a slow webhook blocks no other.
+A write counts against the limit only until the iteration after its start. So a write that then
+waits for a slow webhook does not delay other writes.
 """
 
 import asyncio

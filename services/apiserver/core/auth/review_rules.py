@@ -1,7 +1,6 @@
 """Validation of SubjectAccessReviews.
 
-Each validator yields `Causes`: one error for each invalid field. The functions of `trees` read a
-JSON object by a dotted path.
+Each validator yields `Causes`: one error for each invalid field.
 
 Source: Kubernetes pkg/apis/authorization/validation.
 """

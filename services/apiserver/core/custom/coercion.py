@@ -23,8 +23,8 @@ from pybernetes.schema.normalise import normalise
 
 from ..rules import checks
 
-PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
-EMBEDDED: Final = "x-kubernetes-embedded-resource"
+PRESERVE_UNKNOWN_FIELDS: Final = "x-kubernetes-preserve-unknown-fields"
+EMBEDDED_RESOURCE: Final = "x-kubernetes-embedded-resource"
 IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
 """The fields that every object has, regardless of its schema."""
 
@@ -65,14 +65,14 @@ def compile_schema(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce
     """Compile a schema to a coercion function, or return None if no value needs coercion."""
     if _is_scalar(schema):
         return None
-    preserves_unknown = bool(schema.get(PRESERVE))
+    preserves_unknown = bool(schema.get(PRESERVE_UNKNOWN_FIELDS))
     items = schema.get("items")
     has_members = schema.get("properties") or schema.get("additionalProperties") is not None
     if schema.get("type") == "array" or (isinstance(items, dict) and not has_members):
         return _compile_list(
             items if isinstance(items, dict) else None, mode, preserves_unknown=preserves_unknown
         )
-    if preserves_unknown and not has_members and not schema.get(EMBEDDED):
+    if preserves_unknown and not has_members and not schema.get(EMBEDDED_RESOURCE):
         return None
     return _compile_object(schema, mode, preserves_unknown=preserves_unknown, is_root=is_root)
 
@@ -114,12 +114,12 @@ def _prefix_paths(violations: list[Violation], start: int, part: str) -> None:
 
 def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool) -> Coerce:
     properties: Json = dict(schema.get("properties") or {})
-    is_embedded = bool(schema.get(EMBEDDED)) and not is_root
+    is_embedded = bool(schema.get(EMBEDDED_RESOURCE)) and not is_root
     if is_root:
         for name in IDENTITY:  # already handled when the object was decoded
             properties.pop(name, None)
     if is_embedded and "metadata" in properties:  # its schema may add defaults, but must not prune
-        properties["metadata"] = {**properties["metadata"], PRESERVE: True}
+        properties["metadata"] = {**properties["metadata"], PRESERVE_UNKNOWN_FIELDS: True}
     handlers: dict[str, Coerce | None] = {}
     for name, child in properties.items():
         handlers[name] = _compile_lazily(handlers, name, child, mode)
@@ -230,8 +230,8 @@ def _prune_all(value: Any, violations: list[Violation]) -> None:
 def _compile_list(
     item_schema: Json | None, mode: Mode, *, preserves_unknown: bool
 ) -> Coerce | None:
-    if item_schema is not None and preserves_unknown:  # the items inherit PRESERVE from their list
-        item_schema = {**item_schema, PRESERVE: True}
+    if item_schema is not None and preserves_unknown:  # the items inherit this from their list
+        item_schema = {**item_schema, PRESERVE_UNKNOWN_FIELDS: True}
     item_handler = compile_schema(item_schema, mode) if item_schema is not None else None
     make_default = None
     if item_schema is not None and mode.fills_defaults and _fills_null(item_schema):

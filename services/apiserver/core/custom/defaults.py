@@ -1,8 +1,8 @@
 """Validates the defaults in a CRD schema against that schema.
 
-An embedded resource is an object whose schema has `x-kubernetes-embedded-resource` (EMBEDDED). A
-default within its apiVersion, kind or metadata (the IDENTITY fields) must also make a valid
-resource. To check this, a `Wrap` function builds a minimal resource around the default: "web" for
+An embedded resource is an object whose schema has `x-kubernetes-embedded-resource`. A default
+within its apiVersion, kind or metadata (the IDENTITY fields) must also make a valid resource. To
+check this, a `Wrap` function builds a minimal resource around the default: "web" for
 `metadata.name` becomes `{"apiVersion": ..., "kind": ..., "metadata": {"name": "web"}}`.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/
@@ -20,7 +20,7 @@ from pybernetes.machinery.resource import Json
 from ..rules import checks
 from ..rules.checks import Causes
 from . import coercion, list_and_embedded_checks
-from .coercion import EMBEDDED, IDENTITY, Mode, Violation
+from .coercion import EMBEDDED_RESOURCE, IDENTITY, Mode, Violation
 from .faults import faults
 
 Wrap = Callable[[Any], Any]
@@ -47,7 +47,7 @@ def validate(field: str, schema: Json, wrap: Wrap | None = None) -> Causes:
         yield from validate(f"{field}.items", items, wrap_item)
     for name, child in (schema.get("properties") or {}).items():
         wrap_child = None
-        if schema.get(EMBEDDED) and name in IDENTITY:
+        if schema.get(EMBEDDED_RESOURCE) and name in IDENTITY:
             wrap_child = _field_wrapper(name, _with_type_meta)
         elif wrap is not None:
             wrap_child = _field_wrapper(name, wrap)
@@ -82,7 +82,11 @@ def _validate_default(field: str, schema: Json, default: Any) -> Causes:
 
 def _validate_metadata_default(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
     """Validate the minimal resource around a default, and then the default by its schema."""
-    embedded_schema = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
+    embedded_schema = {
+        "type": "object",
+        EMBEDDED_RESOURCE: True,
+        coercion.PRESERVE_UNKNOWN_FIELDS: True,
+    }
     obj = wrap(default)
     violations = _pruning_violations(embedded_schema, obj)
     errors = [

@@ -19,7 +19,7 @@ from .. import meta
 from ..resource import Strategy
 from ..rules import checks
 from ..rules.checks import Causes
-from .coercion import EMBEDDED
+from .coercion import EMBEDDED_RESOURCE
 
 Check = Callable[[Any, str, list[Cause]], None]
 """A check function: takes a value, its path, and a list to which it appends its field errors."""
@@ -46,7 +46,7 @@ def compile_uniqueness(schema: Json) -> Check | None:
 
 def compile_embedded(schema: Json) -> Check | None:
     """Compile the check for embedded resources, or return None if there are none."""
-    return _compile(schema, lambda node: _check_embedded if node.get(EMBEDDED) else None)
+    return _compile(schema, lambda node: _check_embedded if node.get(EMBEDDED_RESOURCE) else None)
 
 
 def _compile(schema: Json, make_check: CheckFactory) -> Check | None:

@@ -4,8 +4,7 @@
 which are granular, with an owner for each field or item. `faults` checks that an apply
 configuration has the types that merging needs.
 
-`PRESERVE` and `EMBEDDED` are the schema keys `x-kubernetes-preserve-unknown-fields` and
-`x-kubernetes-embedded-resource`. The `golang` functions print values as Kubernetes' errors do.
+The `golang` functions print values as Kubernetes' errors do.
 
 Source: kube-openapi pkg/schemaconv/openapi.go.
 """
@@ -21,7 +20,7 @@ from pybernetes.schema.fieldsets import path_text
 from pybernetes.schema.shapes import ATOMIC, Shape, by_keys, by_value, of_type
 from pybernetes.schema.types import ABSENT, Type
 
-from .coercion import EMBEDDED, PRESERVE
+from .coercion import EMBEDDED_RESOURCE, PRESERVE_UNKNOWN_FIELDS
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -63,7 +62,7 @@ def metadata_type() -> Type:
 
 def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True) -> Shape:
     """Return a schema's shape; `preserves_unknown` is inherited from enclosing schemas."""
-    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
+    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE_UNKNOWN_FIELDS))
     type_ = schema.get("type") or ""
     item_schema = schema.get("items")
     if type_ == "array" and isinstance(item_schema, dict):
@@ -76,7 +75,7 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
         name: shape(child, preserves_unknown=preserves_unknown, is_root=False)
         for name, child in properties.items()
     }
-    if is_root or schema.get(EMBEDDED):
+    if is_root or schema.get(EMBEDDED_RESOURCE):
         property_shapes |= {
             "apiVersion": ATOMIC,
             "kind": ATOMIC,
@@ -128,7 +127,7 @@ def faults(schema: Json, config: Json) -> list[str]:
 def _check_value(
     schema: Json, value: Any, path: str, *, preserves_unknown: bool, is_root: bool = False
 ) -> _Faults:
-    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
+    preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE_UNKNOWN_FIELDS))
     is_int_or_string = bool(schema.get("x-kubernetes-int-or-string"))
     type_ = "" if is_int_or_string else schema.get("type") or ""
     if value is None:
@@ -154,7 +153,7 @@ def _check_fields(
 ) -> _Faults:
     properties = schema.get("properties") or {}
     additional = schema.get("additionalProperties")
-    is_api_object = is_root or schema.get(EMBEDDED)
+    is_api_object = is_root or schema.get(EMBEDDED_RESOURCE)
     for name, field_value in value.items():
         child_path = f"{path}.{name}"
         if is_api_object and name in ("apiVersion", "kind"):

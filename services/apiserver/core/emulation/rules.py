@@ -3,8 +3,8 @@
 `pybernetes/machinery/releases.toml` lists the keys of RULES and UPDATE_RULES under `rules`.
 `writes.py` runs those that apply to the emulated release, in addition to the regular validation.
 
-A rule yields `Causes`, which are field errors. The `trees` functions read a dotted path in JSON;
-`trees.int_at` returns the integer there, and `trees.indexed` each list item with its path.
+A rule yields `Causes`, which are field errors. `trees.indexed` returns each list item with its
+path.
 
 Source: Kubernetes pkg/apis/*/validation, as of the releases that had each rule.
 """

@@ -1,7 +1,7 @@
 """The strategy for apiextensions.k8s.io/v1 CustomResourceDefinitions (CRDs).
 
-A strategy holds a resource's defaults, validation and table columns. Objects are JSON, which the
-`trees` helpers read by dotted path. Validators yield field errors (`Causes`).
+A strategy holds a resource's defaults, validation and table columns. Validators yield field errors
+(`Causes`).
 
 Kubernetes validates a CRD in its internal form, in which the fields that are equal in all versions
 are hoisted into `spec`. This module reports the errors of those fields at Kubernetes'

@@ -1,8 +1,7 @@
 """Strategies for v1 ConfigMap and Secret.
 
-A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. `trees` reads
-JSON by dotted path: `members` returns a dict and `items` a list, both empty if the field is absent.
-Validators yield field errors (`Causes`), which `checks` builds.
+A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. Validators yield
+field errors (`Causes`), which `checks` builds.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go.
 """

@@ -1,8 +1,7 @@
 """Dynamic Resource Allocation (DRA): DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
 Each `Strategy` has one kind's defaults, validation and table columns. It `skips_schema_validation`
-because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.dict_at`
-and `trees.list_at` return the object or list at a dotted path, or an empty one; `trees.indexed`
+because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.indexed`
 yields each item of a list with its field path.
 
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.

@@ -1,7 +1,7 @@
 """The defaults, validation and `kubectl get` columns of Ingress and IngressClass.
 
-Each validator yields `Causes`: one error for each invalid field. The functions of `trees` read JSON
-by a dotted path; `trees.indexed` pairs each list item with its path, such as `spec.rules[0]`.
+Each validator yields `Causes`: one error for each invalid field. `trees.indexed` pairs each list
+item with its path, such as `spec.rules[0]`.
 
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """

@@ -1,7 +1,7 @@
 """Defaulting, validation and `kubectl get` columns of batch/v1 Job and CronJob.
 
 A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
-(`Causes`). `trees` reads JSON by dotted path: `items` a list, and `members` a map.
+(`Causes`).
 
 Source: Kubernetes pkg/registry/batch, pkg/apis/batch.
 """
@@ -130,7 +130,7 @@ class Jobs(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        workloads.default_labels_again(new)
+        workloads.default_labels_unless_deleted(new)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""

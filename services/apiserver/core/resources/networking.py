@@ -2,8 +2,8 @@
 
 Each `Strategy` holds the defaults, validation and `kubectl get` columns of one resource. Validators
 yield `Causes`, which are field errors. They cover the structure too, hence
-`skips_schema_validation`. `trees` reads JSON by dotted path; `trees.indexed` returns each item of a
-list with its field path, such as `spec.ingress[0]`.
+`skips_schema_validation`. `trees.indexed` returns each item of a list with its field path, such as
+`spec.ingress[0]`.
 
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """

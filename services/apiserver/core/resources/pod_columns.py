@@ -1,8 +1,5 @@
 """The kubectl table columns of pods, above all STATUS.
 
-Pods are plain JSON here. The `trees` functions read the value at a dotted path, and return an
-empty value if it is missing.
-
 Source: Kubernetes pkg/printers/internalversion/printers.go, printPod.
 """
 

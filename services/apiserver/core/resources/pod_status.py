@@ -1,9 +1,8 @@
 """Validation of updates of a pod's status, some of whose changes are irreversible.
 
-Each validator yields one `Cause` for each field error. The `trees` functions read JSON at a dotted
-path, and return an empty value if it is missing: `members` reads an object, `items` a list, `text`
-a string and `count` an integer. `indexed` pairs each item of a list with its field path, such as
-`status.conditions[0]`; its optional third argument is a prefix for that path.
+Each validator yields one `Cause` for each field error. `trees.indexed` pairs each item of a list
+with its field path, such as `status.conditions[0]`; its optional third argument is a prefix for
+that path.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodStatusUpdate).
 """

@@ -3,8 +3,7 @@
 Such a request carries a whole pod. `keep_all_but_*` first resets what the subresource may not
 change to the stored value; `keep(target, source, key)` copies one key, or its absence.
 
-`trees.dict_at(obj, "a.b")` returns the dictionary at a path and `trees.list_at` the list; both are
-empty if it is missing. `checks.WHOLE` is the field path of an error about the whole pod.
+`checks.WHOLE` is the field path of an error about the whole pod.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
 ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContainerUpdates,

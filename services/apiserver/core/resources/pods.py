@@ -4,9 +4,7 @@
 Kubernetes release that the server emulates. `release.disables("SomeGate")` is true if that feature
 gate is off, and `release.disables("1.37")` is true if the release is older than 1.37.
 
-`trees` reads JSON by dotted paths: `members` returns an object, `items` a list, `text` a string and
-`count` an integer, each empty or 0 if it is missing. `keep(new, old, key)` copies a key from `old`
-to `new`, or removes it if `old` lacks it.
+`keep(new, old, key)` copies a key from `old` to `new`, or removes it if `old` lacks it.
 
 Source: Kubernetes pkg/registry/core/pod/strategy.go.
 """

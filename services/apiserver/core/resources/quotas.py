@@ -1,7 +1,7 @@
 """Defaulting and validation of v1 ResourceQuota and LimitRange.
 
 A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
-(`Causes`). `trees` reads JSON by dotted path: `items` a list, and `members` a map.
+(`Causes`).
 
 Source: Kubernetes pkg/apis/core/validation.
 """

@@ -1,8 +1,8 @@
 """RBAC roles and bindings, rbac.authorization.k8s.io/v1.
 
-A `Strategy` holds the hooks with which the API server defaults and validates one resource. Objects
-are plain JSON, which `trees` reads by dotted path; `trees.indexed` yields each item of a list with
-its field path, such as `rules[0]`. Validation yields `Causes`, which are field errors.
+A `Strategy` holds the hooks with which the API server defaults and validates one resource.
+`trees.indexed` yields each item of a list with its field path, such as `rules[0]`. Validation
+yields `Causes`, which are field errors.
 
 Source: Kubernetes pkg/apis/rbac, pkg/registry/rbac.
 """

@@ -78,8 +78,8 @@ class ReplicationControllers(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         super().prepare_for_update(new, old, ctx)
-        # The body of a status update may have had no template.
-        workloads.default_labels_again(new)
+        # `default` copies the template's labels, but a status update's body may lack a template.
+        workloads.default_labels_unless_deleted(new)
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.require_non_negative(obj, "minReadySeconds")

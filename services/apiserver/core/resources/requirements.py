@@ -1,8 +1,7 @@
 """The resource requests and limits of containers and pods.
 
-Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages.
-Validators yield `Causes`, which are field errors. `trees.dict_at` and `trees.list_at` return the dict
-or list at a dotted path, or an empty one. `trees.indexed` yields a list's items with their paths.
+Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages. Validators
+yield `Causes`, which are field errors. `trees.indexed` yields a list's items with their paths.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.

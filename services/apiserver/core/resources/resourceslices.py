@@ -1,8 +1,7 @@
 """resource.k8s.io/v1 ResourceSlice: the devices that a DRA driver publishes for one location.
 
-A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. `trees` reads
-JSON by dotted path: `members` returns a dict and `items` a list, both empty if the field is absent.
-Validators yield field errors (`Causes`), which `checks` builds.
+A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. Validators yield
+field errors (`Causes`), which `checks` builds.
 
 Source: Kubernetes pkg/registry/resource/resourceslice, pkg/apis/resource/validation.
 """

@@ -1,8 +1,7 @@
 """Validation of pod affinity, topology spread constraints, tolerations and scheduling gates.
 
 Each validator yields its field errors (`Causes`). `field` is the path of the validated value, for
-messages. `trees.dict_at` and `trees.list_at` return a nested object or list, which is empty if it is
-missing. `trees.indexed` returns a list's items with their paths, such as `spec.tolerations[0]`.
+messages. `trees.indexed` returns a list's items with their paths, such as `spec.tolerations[0]`.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateAffinity,
 validateTopologySpreadConstraints, ValidateTolerations) and pkg/registry/core/pod/strategy.go

@@ -1,8 +1,7 @@
 """Validation of security contexts: users, profiles, sysctls and host namespaces.
 
 Each validator yields its errors (`Causes`), and `field` is the path under which they are reported.
-`trees` reads JSON by dotted paths: `members` returns an object, `items` a list and `text` a string,
-each empty if it is missing. `indexed` pairs each item of a list with its field path.
+`trees.indexed` pairs each item of a list with its field path.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateSecurityContext,
 validatePodSpecSecurityContext, validateWindowsHostProcessPod, validateHostUsers, validateOS).

@@ -1,8 +1,7 @@
 """The defaults, update rules and `kubectl get` columns of v1 Service.
 
-The `trees` functions read JSON at a dotted path, and return an empty value if it is missing:
-`members` reads an object, `items` a list and `count` an integer. `ensure` creates a missing object.
-`keep(new, old, key)` copies a field from `old` to `new`, or removes it if `old` lacks it.
+`trees.ensure` creates a missing object. `keep(new, old, key)` copies a field from `old` to `new`,
+or removes it if `old` lacks it.
 
 Source: Kubernetes pkg/registry/core/service and pkg/apis/core/validation.
 """

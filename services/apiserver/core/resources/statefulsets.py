@@ -1,8 +1,7 @@
 """apps/v1 StatefulSet, DaemonSet and ControllerRevision.
 
 Each class is the `Strategy` of one kind: its defaults, its validation and its columns for
-`kubectl get`. Objects are plain JSON. `trees.dict_at` and `trees.list_at` read the dict or list at a
-dotted path (empty if it is missing), and `trees.ensure` returns a child dict, adding it if needed.
+`kubectl get`. `trees.ensure` returns a child dict, adding it if needed.
 
 Source: Kubernetes pkg/registry/apps/{statefulset,daemonset,controllerrevision}.
 """

@@ -1,7 +1,6 @@
 """v1 PersistentVolumeClaim (PVC), and the PVC templates of pods and StatefulSets.
 
-Validators yield `Causes`, which are field errors. `trees.at`, `text`, `members` and `items` read a
-dotted path in JSON, and return None, "", {} and [] respectively if it is missing.
+Validators yield `Causes`, which are field errors.
 
 Source: Kubernetes pkg/registry/core/persistentvolumeclaim, pkg/api/persistentvolumeclaim and
 pkg/apis/core/validation/validation.go (ValidatePersistentVolumeClaimSpec).

@@ -1,8 +1,7 @@
 """Validation shared by the workload kinds.
 
 These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. A validator
-yields `Causes`, which are field errors. `trees.at` reads a dotted path in JSON; `trees.dict_at`,
-`items` and `count` do the same for a dictionary, a list and an integer, by default empty or 0.
+yields `Causes`, which are field errors.
 
 Source: Kubernetes pkg/apis/apps/validation/validation.go.
 """
@@ -103,11 +102,11 @@ def default_labels(obj: Json) -> None:
         metadata["labels"] = pod_labels if trees.name_of(obj) else dict(pod_labels)
 
 
-def default_labels_again(obj: Json) -> None:
-    """Default the labels again after a status update, whose body may have had no template.
+def default_labels_unless_deleted(obj: Json) -> None:
+    """Default an updated object's labels, unless the update deletes the object.
 
-    Kubernetes does this when it next reads the object. So it is skipped if the update deletes the
-    object by removing its last finalizer.
+    `default` could not do so if the body of a status update had no template. Kubernetes defaults
+    the labels when it next reads the object, which it never does once the last finalizer is gone.
     """
     if trees.list_at(obj, "metadata.finalizers") or not trees.at(obj, "metadata.deletionTimestamp"):
         default_labels(obj)

@@ -1,9 +1,8 @@
 """Validation of device requests, names and taints in Dynamic Resource Allocation (DRA).
 
 Each validator yields its errors (`Causes`); `path` or `field` is the field path that they name.
-`trees.dict_at`, `trees.list_at` and `trees.text_at` return the object, list or string at a dotted path,
-or an empty one. `checks.named` checks a string against a name format, and `checks.driver` against
-the format of driver names.
+`checks.named` checks a string against a name format, and `checks.driver` against the format of
+driver names.
 
 Source: Kubernetes pkg/apis/resource/validation.
 """

@@ -1,8 +1,7 @@
 """Validation of the certificate chain and the times in an issued PodCertificateRequest.
 
-The leaf is the first certificate of the chain, the one that was issued to the pod.
-The validators yield `Causes`, which are field errors. `trees.text_at` and `trees.int_at` read the
-string or the number at a dotted path of the request.
+The leaf is the first certificate of the chain, the one that was issued to the pod. The validators
+yield `Causes`, which are field errors.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go.
 """

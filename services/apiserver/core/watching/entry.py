@@ -41,7 +41,7 @@ class Encoding(Protocol):
         """The bytes between two items of a list."""
         ...
 
-    def of(self, entry: "Entry") -> bytes:
+    def encode_item(self, entry: "Entry") -> bytes:
         """Encode an object as a list item."""
         ...
 

@@ -32,13 +32,13 @@ class Segment:
 
     def joined(self, encoding: Encoding) -> bytes:
         """Join the encoded objects with the separator. The result is not cached."""
-        return encoding.separator.join([encoding.of(entry) for entry in self.entries])
+        return encoding.separator.join([encoding.encode_item(entry) for entry in self.entries])
 
     def size(self, encoding: Encoding) -> int:
         """Return the length of `joined`, cached."""
         size = self._sizes.get(encoding)
         if size is None:
-            size = sum([len(encoding.of(entry)) for entry in self.entries])
+            size = sum([len(encoding.encode_item(entry)) for entry in self.entries])
             size += len(encoding.separator) * (len(self.entries) - 1)
             self._sizes[encoding] = size
         return size

@@ -10,7 +10,7 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
 
 MESSAGE_CHARACTERS_MAX: Final = 1024
-_NAME_CHARACTERS: Final = 16
+_EVENT_NAME_HASH_LENGTH: Final = 16
 
 
 class Outcome(NamedTuple):
@@ -19,13 +19,13 @@ class Outcome(NamedTuple):
     plural: str
     """The resource of the object that configures the webhook, e.g. "customresourcedefinitions"."""
     name: str
-    """The name of that object."""
+    """The name of the object that configures the webhook."""
     webhook: str
     """The webhook's name; empty for a conversion webhook."""
     kind: str
     """The kind of the object in the request."""
     namespace: str
-    """The namespace of that object."""
+    """The namespace of the object in the request."""
     error: str = ""
     """Why the call failed; empty if it succeeded. A denial counts as a success."""
 
@@ -33,11 +33,10 @@ class Outcome(NamedTuple):
     def event_name(self) -> str:
         """A name that is the same for all calls of the webhook."""
         digest = hashlib.sha256(f"{self.plural}/{self.name}/{self.webhook}".encode()).hexdigest()
-        return f"webhook.{digest[:_NAME_CHARACTERS]}"
+        return f"webhook.{digest[:_EVENT_NAME_HASH_LENGTH]}"
 
 
-Record = Callable[[Outcome], None]
-"""A callback that receives the outcome of each call."""
+OutcomeRecorder = Callable[[Outcome], None]
 
 
 def event_of(outcome: Outcome, configuration: Json, now: datetime) -> Json:

@@ -1,7 +1,6 @@
 """Charges an object to its namespace's ResourceQuotas before it is stored.
 
 Usage and limits map quota names to quantities, as in `{"requests.cpu": "500m", "pods": "1"}`.
-`trees.dict_at` returns the JSON object at a dotted path, or an empty one.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go.
 """

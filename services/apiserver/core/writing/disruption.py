@@ -1,8 +1,5 @@
 """Checks an eviction against a PodDisruptionBudget (PDB).
 
-`trees` reads JSON by dotted paths: `members` returns an object, `items` a list, `text` a string and
-`count` an integer, each empty or 0 if it is missing.
-
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
 

@@ -6,9 +6,8 @@ A Scale is never stored. `view` derives it from its workload, and `apply` writes
 Throughout, `obj` is the workload, also called the Scale's *parent*, and `served` is its resource
 type. A custom resource keeps its replica counts and selector at the `Paths` that its CRD declares.
 
-`trees.at`, `trees.int_at` and `trees.dict_at` return the value, integer or object at a dotted JSON
-path; if it is missing, they return None, 0 and {}. `entries` converts managedFields to and from
-`Managers`, a dictionary from each field manager to what it owns (`Owned`: a field set and a time).
+`entries` converts managedFields to and from `Managers`, a dictionary from each field manager to
+what it owns (`Owned`: a field set and a time).
 """
 
 from dataclasses import replace
