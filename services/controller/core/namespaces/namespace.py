@@ -1,7 +1,7 @@
 """Namespace deletion: deletes the pods, then all other objects, then finalizes the namespace.
 
 The namespace keeps its `kubernetes` finalizer until it is empty; its conditions report the
-remaining content.
+remaining content. All reasons and messages in them are those of Kubernetes, word for word.
 
 Source: Kubernetes pkg/controller/namespace/deletion, status_condition_utils.go.
 """
@@ -23,6 +23,7 @@ FINALIZER = "kubernetes"
 
 FINALIZER_ESTIMATE = timedelta(seconds=15)
 """The estimated time for other controllers' finalizers. Source: finalizerEstimateSeconds."""
+RECHECK_DELAY_MIN = timedelta(seconds=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,29 +61,62 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     namespace = observed.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
-    has_problems = bool(observed.failures or observed.undiscovered)
-    if not observed.contents and not has_problems:
-        if namespace.metadata.finalizers or len(namespace.spec.finalizers) > 1:
-            # Other finalizers keep the namespace, so clear the conditions that report content.
-            yield from _write_status(
-                namespace, _conditions(observed, due_contents={}, time_left=timedelta())
-            )
-        yield Finalize(namespace)
-        return
-    pods = {resource: left for resource, left in observed.contents.items() if _is_pods(resource)}
-    # The other resources wait until the pods are gone.
-    due_contents = pods or dict(observed.contents)
-    undeleted = [resource for resource, left in due_contents.items() if not left.is_terminating]
-    to_delete = tuple(sorted(undeleted, key=_group_and_plural))
-    if has_problems or not to_delete:
-        time_left = _estimate_time_left(observed, due_contents)
-        yield from _write_status(namespace, _conditions(observed, due_contents, time_left))
-        yield RecheckAt(observed.now + time_left / 2 + timedelta(seconds=1))
-    elif namespace.status.phase != "Terminating":
-        yield from _write_status(namespace, namespace.status.conditions)
-    if to_delete:
-        yield DeleteContents(to_delete, namespace.metadata.name)
-        yield RecheckAt(observed.now)  # immediate deletions may produce no event
+    has_errors = bool(observed.failures or observed.undiscovered)
+    to_delete = _resources_to_delete(observed)
+    if not observed.contents and not has_errors:
+        yield from _finalize(observed)
+    elif not to_delete:
+        yield from _report_and_recheck_later(observed)
+    elif has_errors:
+        yield from _report_and_recheck_later(observed)
+        yield from _delete_and_recheck_now(observed, to_delete)  # the earlier recheck wins
+    else:
+        yield from _set_phase_terminating(namespace)
+        yield from _delete_and_recheck_now(observed, to_delete)
+
+
+def _current_stage(observed: Observed) -> Mapping[Resource, RemainingObjects]:
+    """Return the content that must go now: the pods or, once they are gone, everything else."""
+    for resource, remaining in observed.contents.items():
+        if _is_pods(resource):
+            return {resource: remaining}
+    return observed.contents
+
+
+def _resources_to_delete(observed: Observed) -> tuple[Resource, ...]:
+    stage = _current_stage(observed)
+    resources = (resource for resource, remaining in stage.items() if not remaining.is_terminating)
+    return tuple(sorted(resources, key=_group_and_plural))
+
+
+def _finalize(observed: Observed) -> Iterator[Action]:
+    namespace = observed.namespace
+    has_other_finalizers = namespace.metadata.finalizers or len(namespace.spec.finalizers) > 1
+    if has_other_finalizers:
+        # The namespace stays visible, so its conditions must stop reporting content.
+        yield from _write_status(namespace, _conditions(observed, is_overdue=False))
+    yield Finalize(namespace)
+
+
+def _delete_and_recheck_now(
+    observed: Observed, resources: tuple[Resource, ...]
+) -> Iterator[Action]:
+    yield DeleteContents(resources, observed.namespace.metadata.name)
+    yield RecheckAt(observed.now)  # immediate deletions may produce no event
+
+
+def _report_and_recheck_later(observed: Observed) -> Iterator[Action]:
+    estimate = _estimate_termination_time(observed)
+    conditions = _conditions(observed, is_overdue=estimate == timedelta())
+    yield from _write_status(observed.namespace, conditions)
+    # As in Kubernetes, wait for half of the estimate, since most pods stop well within their grace
+    # period. The minimum prevents a busy loop when the estimate is zero.
+    yield RecheckAt(observed.now + estimate / 2 + RECHECK_DELAY_MIN)
+
+
+def _set_phase_terminating(namespace: Namespace) -> Iterator[Action]:
+    """Set the phase if necessary, and keep the conditions as they are."""
+    yield from _write_status(namespace, namespace.status.conditions)
 
 
 def _is_pods(resource: Resource) -> bool:
@@ -96,6 +130,7 @@ def _group_and_plural(resource: Resource) -> tuple[str, str]:
 def _write_status(
     namespace: Namespace, conditions: Sequence[NamespaceCondition]
 ) -> Iterator[Action]:
+    """Write the phase Terminating and the conditions, unless the status already has both."""
     if tuple(conditions) == namespace.status.conditions and namespace.status.phase == "Terminating":
         return
     status = {
@@ -105,71 +140,68 @@ def _write_status(
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
-def _estimate_time_left(
-    observed: Observed, due_contents: Mapping[Resource, RemainingObjects]
-) -> timedelta:
-    """Estimate how long the remaining deletions take; zero if they are overdue.
+def _estimate_termination_time(observed: Observed) -> timedelta:
+    """Estimate the total time that the current stage takes; zero if it should be over.
+
+    As in Kubernetes, the time that has already passed is not subtracted.
 
     Kubernetes: `estimateGracefulTermination`.
     """
+    stage = _current_stage(observed).values()
     assert observed.namespace.metadata.deletion_timestamp is not None
     waited = observed.now - observed.namespace.metadata.deletion_timestamp
-    grace = timestamps.span(
-        max((remaining.grace_s for remaining in due_contents.values()), default=0)
-    )
-    if grace > waited:
-        return grace
-    has_finalizers = any(remaining.finalizers for remaining in due_contents.values())
+    longest_grace = timestamps.span(max((remaining.grace_s for remaining in stage), default=0))
+    if waited < longest_grace:
+        return longest_grace
+    has_finalizers = any(remaining.finalizers for remaining in stage)
     return FINALIZER_ESTIMATE if has_finalizers else timedelta()
 
 
-def _conditions(
-    observed: Observed, due_contents: Mapping[Resource, RemainingObjects], time_left: timedelta
-) -> list[NamespaceCondition]:
+def _conditions(observed: Observed, *, is_overdue: bool) -> list[NamespaceCondition]:
     """Return the namespace's conditions, after updating the five that this controller owns.
 
     Kubernetes: `ProcessContentTotals`, `updateConditions`.
     """
-    name = observed.namespace.metadata.name
-    failures = [*observed.failures]
-    is_overdue = time_left == timedelta()
-    if is_overdue:
-        failures += [
-            f"unexpected items still remain in namespace: {name}"
-            f" for gvr: {resource.group}/{resource.version}, Resource={resource.plural}"
-            for resource, remaining in due_contents.items()
-            if remaining.is_terminating
-        ]
-    # as in Kubernetes, nothing is counted until the pods are gone
-    counted = {
-        resource: remaining
-        for resource, remaining in due_contents.items()
-        if not _is_pods(resource)
-    }
-    counts = [
-        f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
-        for resource, remaining in counted.items()
-    ]
-    finalizers = Counter(
-        finalizer for remaining in counted.values() for finalizer in remaining.finalizers
-    )
-    finalizer_counts = [
-        f"{finalizer} in {count} resource instances" for finalizer, count in finalizers.items()
-    ]
-    undiscovered = [
-        f"{version}: stale GroupVersion discovery: {version}" for version in observed.undiscovered
-    ]
+    overdue_messages = _overdue_messages(observed) if is_overdue else []
+    # As in Kubernetes, nothing is counted until the pods are gone.
+    has_pods = any(map(_is_pods, observed.contents))
+    counted = {} if has_pods else observed.contents
     updated = (
-        _DISCOVERY.condition(undiscovered),
-        _PARSING.condition(()),
-        _DELETION.condition(failures),
-        _CONTENT.condition(counts),
-        _FINALIZERS.condition(finalizer_counts),
+        _DISCOVERY.condition(problems=_discovery_messages(observed.undiscovered)),
+        _PARSING.condition(problems=()),  # never a problem here, but Kubernetes reports it
+        _DELETION.condition(problems=[*observed.failures, *overdue_messages]),
+        _CONTENT.condition(problems=_object_count_messages(counted)),
+        _FINALIZERS.condition(problems=_finalizer_count_messages(counted)),
     )
-    conditions = {condition.type: condition for condition in observed.namespace.status.conditions}
+    by_type = {condition.type: condition for condition in observed.namespace.status.conditions}
     for new in updated:
-        conditions[new.type] = _with_transition_time(conditions.get(new.type), new, observed.now)
-    return [*conditions.values()]
+        by_type[new.type] = _with_transition_time(by_type.get(new.type), new, observed.now)
+    return [*by_type.values()]
+
+
+def _discovery_messages(group_versions: Sequence[str]) -> list[str]:
+    return [f"{version}: stale GroupVersion discovery: {version}" for version in group_versions]
+
+
+def _overdue_messages(observed: Observed) -> list[str]:
+    return [
+        f"unexpected items still remain in namespace: {observed.namespace.metadata.name}"
+        f" for gvr: {resource.group}/{resource.version}, Resource={resource.plural}"
+        for resource, remaining in _current_stage(observed).items()
+        if remaining.is_terminating
+    ]
+
+
+def _object_count_messages(contents: Mapping[Resource, RemainingObjects]) -> list[str]:
+    return [
+        f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
+        for resource, remaining in contents.items()
+    ]
+
+
+def _finalizer_count_messages(contents: Mapping[Resource, RemainingObjects]) -> list[str]:
+    counts = Counter(name for remaining in contents.values() for name in remaining.finalizers)
+    return [f"{name} in {count} resource instances" for name, count in counts.items()]
 
 
 @dataclass(frozen=True, slots=True)

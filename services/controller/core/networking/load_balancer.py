@@ -36,8 +36,8 @@ class Observed:
     """Whether an address has an IPAddress object."""
     is_contested: bool = False
     """Whether another controller keeps removing our address from the status."""
-    has_reservations: bool = True
-    """Whether the Kubernetes release has IPAddress objects, which mark an address as ours."""
+    release_has_ip_address_api: bool = True
+    """False for older Kubernetes releases, in which `reserved` is always empty."""
 
 
 class _NoAddress(Exception):
@@ -50,39 +50,49 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncLoadBalancerIfNeeded`.
     """
     service = observed.service
-    address = ""  # stays empty if the Service should have no address from us
-    if service is not None:
-        reserved = {reservation.metadata.name for reservation in observed.reserved}
-        published = [ingress.ip for ingress in service.status.load_balancer.ingress]
-        our_addresses = reserved | _addresses_with_lost_reservation(observed, service, published)
-        is_foreign = not our_addresses.issuperset(published)
-        is_deleted = service.metadata.deletion_timestamp is not None
-        if is_managed(service) and not is_foreign and not is_deleted:
-            try:
-                address = _choose_address(observed, service, our_addresses)
-            except _NoAddress as error:
-                yield RecordEvent(service, "Warning", FAILED, str(error))
-        if address and address not in reserved:
+    if service is None:
+        yield from map(Delete, observed.reserved)
+        return
+    reserved = {reservation.metadata.name for reservation in observed.reserved}
+    our_addresses = reserved | _addresses_with_lost_reservation(observed, service)
+    has_foreign_address = not our_addresses.issuperset(_published_addresses(service))
+    is_being_deleted = service.metadata.deletion_timestamp is not None
+    needs_address = is_managed(service) and not has_foreign_address and not is_being_deleted
+
+    address: str | None = None
+    if needs_address and observed.pool is not None:
+        try:
+            address = _choose_address(observed, service, observed.pool, our_addresses)
+        except _NoAddress as error:
+            yield RecordEvent(service, "Warning", FAILED, str(error))
+
+    if address is not None:
+        if address not in reserved:
             yield _reserve(service, address)
-        if address or our_addresses or _may_have_our_finalizer(observed, service):
-            yield from _sync_status_and_finalizer(service, address, is_foreign=is_foreign)
+        yield from _publish(service, address)
+    elif our_addresses or _may_have_leftover_finalizer(observed, service):
+        yield from _withdraw(service, keep_status=has_foreign_address)
+
     for reservation in observed.reserved:
         if reservation.metadata.name != address:
             yield Delete(reservation)
 
 
-def _may_have_our_finalizer(observed: Observed, service: Service) -> bool:
-    """Return whether a Service without an address may still carry a finalizer that we added.
+def _may_have_leftover_finalizer(observed: Observed, service: Service) -> bool:
+    """Return whether FINALIZER may be ours, on a Service that has none of our addresses.
 
     Other load balancers use the same finalizer, so it must stay on Services that we never managed.
     """
-    if observed.pool is None or service.status.load_balancer.ingress:
+    is_disabled = observed.pool is None
+    has_foreign_address = bool(service.status.load_balancer.ingress)
+    if is_disabled or has_foreign_address:
         return False
-    if service.metadata.deletion_timestamp is not None and is_managed(service):
-        return True
-    # The Service may have been ours until its type changed. In a release without IPAddress objects,
-    # no reservation is left to show that, so assume it.
-    return not observed.has_reservations and service.spec.type != "LoadBalancer"
+    if is_managed(service):
+        return service.metadata.deletion_timestamp is not None
+    if observed.release_has_ip_address_api:
+        return False  # a Service that we managed before would still have its reservation
+    # Nothing records whether the Service was ours before its type changed, so assume that it was.
+    return service.spec.type != "LoadBalancer"
 
 
 def is_managed(service: Service) -> bool:
@@ -90,12 +100,12 @@ def is_managed(service: Service) -> bool:
     return service.spec.type == "LoadBalancer" and not service.spec.load_balancer_class
 
 
-def owner_of(address: IPAddress) -> tuple[str, ...]:
-    """Return `("namespace/name",)` of the Service for which we reserved an address, or `()`."""
+def owner_of(address: IPAddress) -> tuple[str, str] | None:
+    """Return the namespace and name of an address's Service; None unless we reserved it."""
     parent = address.spec.parent_ref
     if parent is None or address.metadata.labels.get(well_known.IP_MANAGED_BY) != MANAGER:
-        return ()
-    return (f"{parent.namespace}/{parent.name}",)
+        return None
+    return parent.namespace, parent.name
 
 
 def is_in_pool(pool: IPv4Network | None, address_text: str) -> bool:
@@ -106,10 +116,13 @@ def is_in_pool(pool: IPv4Network | None, address_text: str) -> bool:
         return False
 
 
-def _addresses_with_lost_reservation(
-    observed: Observed, service: Service, published: list[str]
-) -> set[str]:
+def _published_addresses(service: Service) -> list[str]:
+    return [ingress.ip for ingress in service.status.load_balancer.ingress]
+
+
+def _addresses_with_lost_reservation(observed: Observed, service: Service) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
+    published = _published_addresses(service)
     looks_like_ours = is_managed(service) and FINALIZER in service.metadata.finalizers
     if len(published) != 1 or not looks_like_ours:
         return set()
@@ -120,14 +133,10 @@ def _addresses_with_lost_reservation(
     }
 
 
-def _choose_address(observed: Observed, service: Service, our_addresses: set[str]) -> str:
-    """Return the requested address, else the current one, else a free one.
-
-    Return "" if the load balancer is disabled. Raises _NoAddress.
-    """
-    pool = observed.pool
-    if pool is None:
-        return ""
+def _choose_address(
+    observed: Observed, service: Service, pool: IPv4Network, our_addresses: set[str]
+) -> str:
+    """Return the requested address, else the current one, else a free one. Raises _NoAddress."""
     if service.spec.ip_families == ("IPv6",):
         raise _NoAddress("the load balancer has only IPv4 addresses, and the Service is IPv6 only")
     if observed.is_contested:
@@ -138,8 +147,7 @@ def _choose_address(observed: Observed, service: Service, our_addresses: set[str
         if requested not in our_addresses and observed.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
-    published = (ingress.ip for ingress in service.status.load_balancer.ingress)
-    for address in (*published, *sorted(our_addresses)):
+    for address in (*_published_addresses(service), *sorted(our_addresses)):
         if is_in_pool(pool, address):
             return address
     # Start at a hash of the name: the search is short, and a recreated Service usually gets its old
@@ -167,24 +175,34 @@ def _reserve(service: Service, address: str) -> Create:
     return Create(IPAddress, tree)
 
 
-def _sync_status_and_finalizer(
-    service: Service, address: str, *, is_foreign: bool
-) -> Iterator[Patch]:
-    """Set the address and the finalizer, or remove both; another controller's address stays."""
+def _publish(service: Service, address: str) -> Iterator[Patch]:
+    """Add the finalizer, and put the address into the status."""
     tree: Json = {}
     event = None
     finalizers = service.metadata.finalizers
-    needs_finalizer = bool(address)
-    has_finalizer = FINALIZER in finalizers
-    if needs_finalizer != has_finalizer:
-        others = [name for name in finalizers if name != FINALIZER]
-        tree["metadata"] = {"finalizers": [*others, FINALIZER] if needs_finalizer else others}
-    published = [ingress.ip for ingress in service.status.load_balancer.ingress]
-    if address and published != [address]:
+    if FINALIZER not in finalizers:
+        tree["metadata"] = {"finalizers": [*finalizers, FINALIZER]}
+    if _published_addresses(service) != [address]:
         tree["status"] = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
         event = WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
-    elif published and not address and not is_foreign:
+    if tree:
+        yield _patch_status_and_finalizers(service, tree, event)
+
+
+def _withdraw(service: Service, *, keep_status: bool) -> Iterator[Patch]:
+    """Remove the finalizer and, unless `keep_status`, the address in the status."""
+    tree: Json = {}
+    event = None
+    finalizers = service.metadata.finalizers
+    if FINALIZER in finalizers:
+        tree["metadata"] = {"finalizers": [name for name in finalizers if name != FINALIZER]}
+    if _published_addresses(service) and not keep_status:
         tree["status"] = {"loadBalancer": {"ingress": None}}
         event = WriteEvents(service, "DeletedLoadBalancer", "Released the address")
     if tree:
-        yield Patch(service, tree, subresource="status", events=event)
+        yield _patch_status_and_finalizers(service, tree, event)
+
+
+def _patch_status_and_finalizers(service: Service, tree: Json, event: WriteEvents | None) -> Patch:
+    # A Service's status subresource also accepts metadata, so one atomic write changes both.
+    return Patch(service, tree, subresource="status", events=event)

@@ -48,12 +48,12 @@ class Observed:
     crd: CustomResourceDefinition | None
     resource: Resource | None
     """The resource to migrate, as discovery lists it; None if it is not listed."""
-    version: str
+    latest_resource_version: str
     """The resource's latest resourceVersion, fetched only if the migration has none yet.
 
     It is also empty if the resource does not support all of VERBS.
     """
-    rewritten: RewriteProgress
+    progress: RewriteProgress
     now: datetime
 
 
@@ -82,7 +82,7 @@ def is_rewriting(migration: StorageVersionMigration) -> bool:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Take the migration's next step. Kubernetes: `SVMController.sync`."""
     migration = observed.migration
-    progress = observed.rewritten
+    progress = observed.progress
     if _has_ended(migration):  # another client has set Succeeded or Failed, but it is still Running
         yield from _finish_ended(observed)
     elif not _is_condition_true(migration, "Running"):
@@ -111,7 +111,7 @@ def _begin(observed: Observed) -> Iterator[Action]:
             yield RecheckAt(deadline)
         else:
             yield from _finish(observed, "resource does not exist in discovery")
-    elif not observed.version:  # the resource lacks one of VERBS
+    elif not observed.latest_resource_version:  # the resource lacks one of VERBS
         name = f"{resource.group}/{resource.version}, Resource={resource.plural}"
         text = f'resource "{name}" does not support discovery operations: [{" ".join(VERBS)}]'
         yield from _finish(observed, text)
@@ -119,7 +119,7 @@ def _begin(observed: Observed) -> Iterator[Action]:
         if observed.crd is not None:
             text = f"Migration {migration.metadata.name} is running"
             yield _patch_crd(observed.crd, "MigrationRunning", text, observed.now, status={})
-        yield _status_patch(migration, {"resourceVersion": observed.version})
+        yield _status_patch(migration, {"resourceVersion": observed.latest_resource_version})
 
 
 def _progress_message(progress: RewriteProgress) -> str:

@@ -39,7 +39,7 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
     services = context.caches.services
     addresses = context.caches.addresses
     pool = IPv4Network(config.load_balancer_cidr) if config.load_balancer_cidr else None
-    addresses.add_index(OWNER_INDEX, owner_of)
+    addresses.add_index(OWNER_INDEX, _owner_index_keys)
     services.add_index(PENDING_INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
     removal_counts: Counter[Key] = Counter()
     # Older Kubernetes releases have no IPAddress objects.
@@ -58,7 +58,7 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
             pool=pool,
             is_taken=lambda address: is_taken(address, key),
             is_contested=removal_counts[key] >= REMOVALS_MAX,
-            has_reservations=has_ip_addresses,
+            release_has_ip_address_api=has_ip_addresses,
         )
 
     controller = context.controller(
@@ -89,9 +89,8 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
         for address in filter(None, (old, new)):
-            for owner in owner_of(address):
-                namespace, _, name = owner.partition("/")
-                controller.queue.add((namespace, name))
+            if owner := owner_of(address):
+                controller.queue.add(owner)
         if old is not None and new is None and is_in_pool(pool, old.metadata.name):
             retry_pending()
 
@@ -130,6 +129,11 @@ class _StatusReservations:
                 self._service_by_chosen_address[action.tree["metadata"]["name"]] = observed.service
             else:
                 yield action
+
+
+def _owner_index_keys(address: IPAddress) -> tuple[str, ...]:
+    owner = owner_of(address)
+    return ("/".join(owner),) if owner else ()
 
 
 def _published_addresses(service: Service | None) -> set[str]:

@@ -25,10 +25,10 @@ from .rewriting import Rewriter
 
 
 @dataclass(frozen=True, slots=True)
-class _Running:
-    """A Rewriter's background task, and the uid of the migration that it works for."""
+class _RewriteTask:
+    """A Rewriter that runs in the background."""
 
-    uid: str
+    migration_uid: str
     rewriter: Rewriter
     task: asyncio.Task[None]
 
@@ -43,94 +43,107 @@ class Migrator:
         migrations = context.caches.of(StorageVersionMigration)
         self._migrations = migrations
         migrations.add_index("resource", lambda obj: ("/".join(_resource_of(obj)),))
-        self._running: dict[GroupResource, _Running] = {}
-        self._undiscovered: set[GroupResource] = set()
-        """The resources that API discovery did not list.
-
-        They are retried when discovery changes.
-        """
-        self._tasks = TaskGroup()  # a placeholder until `run` replaces it
+        self._rewrites: dict[GroupResource, _RewriteTask] = {}
+        self._awaiting_discovery: set[GroupResource] = set()
+        """The resources to enqueue when API discovery next changes."""
+        self._task_group: TaskGroup | None = None
+        """The parent of the Rewriters' tasks; set by `run`."""
         self._controller = context.controller(
             self.name,
-            observe=self._observe,
+            observe=self._sync_rewriter_and_observe,
             reconcile=migration.reconcile,
             keys=lambda: map(_resource_of, migrations.list()),
             needs=(migrations,),
         )
         migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_resource_of(obj))))
-        context.discovery.add_handler(self._retry_undiscovered)
-        # The progress tracker calls `left`, for clients that wait until the cluster is idle.
-        context.client.progress.add(self)
+        context.discovery.add_handler(self._on_discovery_change)
+        context.client.progress.add(self)  # as a `Part`: an object with `name` and `left`
 
     def left(self) -> Iterator[str]:
-        """Yield the resources that are being rewritten, as `Blocked` after an error."""
-        for (group, plural), running in self._running.items():
+        """Describe the work that is left, for clients that wait until the cluster is idle."""
+        for (group, plural), rewrite in self._rewrites.items():
             name = errors.qualified(group, plural)
-            error = running.rewriter.state.error
-            yield Blocked(f"{name} ({error})") if error else name
+            if error := rewrite.rewriter.state.error:
+                # `Blocked` is a str that marks work which clients may choose not to wait for.
+                yield Blocked(f"{name} ({error})")
+            else:
+                yield name
 
     async def run(self, workers: int) -> None:
         """Run until cancelled."""
         try:
-            async with TaskGroup() as self._tasks:
+            async with TaskGroup() as task_group:
+                self._task_group = task_group
                 await self._controller.run(workers)
         finally:
-            self._running.clear()
+            self._rewrites.clear()
 
-    async def _observe(self, group_resource: GroupResource) -> migration.Observed | None:
-        """Gather the inputs for the resource's current migration, and start or stop its Rewriter.
+    async def _sync_rewriter_and_observe(
+        self, group_resource: GroupResource
+    ) -> migration.Observed | None:
+        """Start or stop the resource's Rewriter, then observe its current migration, if any.
 
         The current migration is the running one, or else the oldest that waits.
         """
         current = migration.pick(self._migrations.by_index("resource", "/".join(group_resource)))
-        progress = self._start_or_stop_rewriter(group_resource, current)
+        if current is not None and migration.is_rewriting(current):
+            progress = self._ensure_rewriter(group_resource, current).state
+        else:
+            self._stop_rewriter(group_resource)
+            progress = migration.RewriteProgress()
         if current is None:
             return None
-        self._undiscovered.add(group_resource)  # before the request: a CRD may appear meanwhile
+        return await self._observe(group_resource, current, progress)
+
+    def _ensure_rewriter(
+        self, group_resource: GroupResource, current: StorageVersionMigration
+    ) -> Rewriter:
+        """Return the migration's Rewriter. A new one replaces that of any other migration."""
+        existing = self._rewrites.get(group_resource)
+        if existing is not None and existing.migration_uid == current.metadata.uid:
+            return existing.rewriter
+        self._stop_rewriter(group_resource)
+        rewriter = Rewriter(
+            self._context,
+            group_resource,
+            int(current.status.resource_version),
+            on_progress=lambda: self._controller.queue.add(group_resource),
+        )
+        _, plural = group_resource
+        assert self._task_group is not None, "reconciles happen only within `run`"
+        task = self._task_group.create_task(rewriter.run(), name=f"migration-{plural}")
+        self._rewrites[group_resource] = _RewriteTask(current.metadata.uid, rewriter, task)
+        return rewriter
+
+    def _stop_rewriter(self, group_resource: GroupResource) -> None:
+        if rewrite := self._rewrites.pop(group_resource, None):
+            rewrite.task.cancel()
+
+    async def _observe(
+        self,
+        group_resource: GroupResource,
+        current: StorageVersionMigration,
+        progress: migration.RewriteProgress,
+    ) -> migration.Observed:
+        # The resource may appear in discovery while the requests below are in flight. If it were
+        # added only after them, `_on_discovery_change` would already have run without it.
+        self._awaiting_discovery.add(group_resource)
         discovered = (await self._context.discovery.all()).get(group_resource)
         crd = await self._get_crd(group_resource)
-        resource_version = ""
+        latest_resource_version = ""
         if discovered is not None:
-            self._undiscovered.discard(group_resource)
-            # Read the version after the CRD, so that it covers all writes before the CRD's last
-            # change.
+            self._awaiting_discovery.discard(group_resource)
             if not current.status.resource_version:
-                resource_version = await self._latest_resource_version(discovered)
-        resource = None if discovered is None else discovered.resource
-        now = self._context.clock.now()
+                # Read this after the CRD, so that it covers all writes before the CRD last changed.
+                latest_resource_version = await self._latest_resource_version(discovered)
         return migration.Observed(
             migration=current,
             crd=crd,
-            resource=resource,
-            version=resource_version,
-            rewritten=progress,
-            now=now,
+            resource=None if discovered is None else discovered.resource,
+            latest_resource_version=latest_resource_version,
+            progress=progress,
+            now=self._context.clock.now(),
         )
-
-    def _start_or_stop_rewriter(
-        self, group_resource: GroupResource, current: StorageVersionMigration | None
-    ) -> migration.RewriteProgress:
-        """Run a Rewriter only while the current migration needs one; return its progress."""
-        is_rewriting = current is not None and migration.is_rewriting(current)
-        rewriting_uid = current.metadata.uid if current and is_rewriting else None
-        running = self._running.get(group_resource)
-        if running is not None and running.uid != rewriting_uid:
-            self._running.pop(group_resource).task.cancel()
-        if current is None or not rewriting_uid:
-            return migration.RewriteProgress()
-        if group_resource not in self._running:
-            resource_version = int(current.status.resource_version)
-            queue = self._controller.queue
-            rewriter = Rewriter(
-                self._context,
-                group_resource,
-                resource_version,
-                on_progress=lambda: queue.add(group_resource),
-            )
-            _, plural = group_resource
-            task = self._tasks.create_task(rewriter.run(), name=f"migration-{plural}")
-            self._running[group_resource] = _Running(rewriting_uid, rewriter, task)
-        return self._running[group_resource].rewriter.state
 
     async def _get_crd(self, group_resource: GroupResource) -> CustomResourceDefinition | None:
         """Return the resource's CRD, whose name is `plural.group`; None if it has none."""
@@ -152,9 +165,9 @@ class Migrator:
         async with aclosing(self._context.client.pages(kind, limit=1)) as pages:
             return (await anext(pages)).resource_version
 
-    def _retry_undiscovered(self) -> None:
-        while self._undiscovered:
-            self._controller.queue.add(self._undiscovered.pop())
+    def _on_discovery_change(self) -> None:
+        while self._awaiting_discovery:
+            self._controller.queue.add(self._awaiting_discovery.pop())
 
 
 def _resource_of(obj: StorageVersionMigration) -> GroupResource:
