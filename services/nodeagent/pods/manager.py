@@ -31,7 +31,7 @@ from ..core.pods import admission
 from ..core.pods.deferred import deferral_reason, with_resize_granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
-from ..core.pods.resize import requests_increase
+from ..core.pods.resize import requests_more_than_allocated
 from .actions import PodActions
 from .extension import Extension
 from .worker import PodWorker
@@ -314,7 +314,7 @@ class PodManager:
         """
         uid = pod.metadata.uid
         why_deferred = ""
-        if not requests_increase(pod):
+        if not requests_more_than_allocated(pod):
             self._granted_resizes.pop(uid, None)
         elif self._granted_resizes.get(uid) != pod.spec:
             others = (other for other in self._admitted_pods() if other.metadata.uid != uid)

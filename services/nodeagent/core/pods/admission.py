@@ -91,6 +91,9 @@ def _check_os(pod: Pod) -> Rejection | None:
 def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Rejection | None:
     """Return an OutOf<resource> rejection if the pod does not fit next to the active pods.
 
+    `pod` counts with the requests in its spec. The active pods count with the allocated resources
+    in their status, or with their spec if the status has none.
+
     Kubernetes: `generalFilter`.
     """
     if host.allocatable is None:

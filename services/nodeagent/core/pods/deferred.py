@@ -1,49 +1,82 @@
 """Decides which pending in-place pod resizes get the free resources of a node.
 
+A resize changes the requests in a pod's spec. Until the node grants it, the pod occupies only its
+allocated resources, which are in its status.
+
 Source: kubelet, pkg/kubelet/allocation/allocation_manager.go (sortPendingResizes).
 """
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from pybernetes.api.core_v1 import Pod, PodStatus
 
-from .admission import Host, insufficient_resource, is_terminal
+from . import admission
 from .qos import qos_class
-from .resize import requests_increase
+from .resize import requests_more_than_allocated
+
+
+class _Rank(NamedTuple):
+    """The sort key of a pending resize. The lowest is served first."""
+
+    negated_priority: int
+    is_below_guaranteed_qos: bool
+    queue_position: int
 
 
 def with_resize_granted(pod: Pod) -> Pod:
-    """Return the pod as if its resize had been accepted.
+    """Return a copy of the pod that occupies what its spec requests."""
+    # Admission falls back to the spec of a pod whose status has no allocated resources.
+    status_without_allocation = PodStatus(phase=pod.status.phase)
+    return msgspec.structs.replace(pod, status=status_without_allocation)
 
-    Its status loses the allocated resources, so that the requests in its spec are what counts.
-    """
-    return msgspec.structs.replace(pod, status=PodStatus(phase=pod.status.phase))
 
-
-def deferral_reason(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) -> str:
+def deferral_reason(
+    pod: Pod, others: Iterable[Pod], node: admission.Host, deferred_uids: Sequence[str]
+) -> str:
     """Return why a pod's resize must wait; empty if it fits.
 
-    The resizes of other pods get their resources first if they fit and rank higher: by priority,
-    then Guaranteed QoS, then position in `queue`, which has the UIDs of deferred pods.
+    The resizes that rank higher are granted first, on paper. The pod gets what they leave.
+    `deferred_uids` is the queue of pods whose resize already waits.
 
     Kubernetes: `sortPendingResizes`, `handlePodResourcesResize`.
     """
-    positions = {uid: position for position, uid in enumerate(queue)}
+    active = [other for other in others if not admission.is_terminal(other)]
+    occupants = {other.metadata.uid: other for other in active}
+    for rival in _resizes_ahead_of(pod, active, deferred_uids):
+        rival_uid = rival.metadata.uid
+        neighbours = [other for uid, other in occupants.items() if uid != rival_uid]
+        if not _shortage(resizing=rival, unchanged=[pod, *neighbours], node=node):
+            occupants[rival_uid] = with_resize_granted(rival)
+    return _shortage(resizing=pod, unchanged=[*occupants.values()], node=node)
 
-    def rank(candidate: Pod) -> tuple[int, bool, int]:
-        """Return a sort key; the pod with the lowest key is served first."""
-        position = positions.get(candidate.metadata.uid, len(queue))
-        return -(candidate.spec.priority or 0), qos_class(candidate) != "Guaranteed", position
 
-    active = {other.metadata.uid: other for other in others if not is_terminal(other)}
-    undeleted = (other for other in active.values() if not other.metadata.deletion_timestamp)
-    # Simulate granting each resize that comes before this pod's and fits beside the other pods.
-    # This pod's resize must then fit into what is left.
-    for rival in sorted(filter(requests_increase, undeleted), key=rank):
-        rest = [pod, *(other for other in active.values() if other is not rival)]
-        if rank(rival) < rank(pod) and insufficient_resource(rival, rest, host) is None:
-            active[rival.metadata.uid] = with_resize_granted(rival)
-    shortage = insufficient_resource(pod, [*active.values()], host)
-    return shortage.message if shortage else ""
+def _resizes_ahead_of(pod: Pod, others: Iterable[Pod], deferred_uids: Sequence[str]) -> list[Pod]:
+    """Return the pods that wait for more resources and are served before `pod`, in that order."""
+    positions = {uid: position for position, uid in enumerate(deferred_uids)}
+    end_of_queue = len(deferred_uids)
+
+    def rank(candidate: Pod) -> _Rank:
+        return _Rank(
+            negated_priority=-(candidate.spec.priority or 0),
+            is_below_guaranteed_qos=qos_class(candidate) != "Guaranteed",
+            queue_position=positions.get(candidate.metadata.uid, end_of_queue),
+        )
+
+    waiting = (
+        other
+        for other in others
+        if not other.metadata.deletion_timestamp and requests_more_than_allocated(other)
+    )
+    return sorted((other for other in waiting if rank(other) < rank(pod)), key=rank)
+
+
+def _shortage(*, resizing: Pod, unchanged: Sequence[Pod], node: admission.Host) -> str:
+    """Describe the resource that the node lacks for a resize; empty if it has enough.
+
+    `resizing` counts with the requests in its spec, and the other pods with what they occupy.
+    """
+    rejection = admission.insufficient_resource(resizing, unchanged, node)
+    return rejection.message if rejection else ""

@@ -132,7 +132,7 @@ def is_deferred(pod: Pod) -> bool:
     )
 
 
-def requests_increase(pod: Pod) -> bool:
+def requests_more_than_allocated(pod: Pod) -> bool:
     """Return whether the pod requests more CPU or memory than it is allocated.
 
     Kubernetes: `isResizeIncreasingRequests`.

@@ -29,7 +29,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
 from pybernetes.services.nodeagent.core.pods.resize import (
     limits_of,
     memory_decrease_error,
-    requests_increase,
+    requests_more_than_allocated,
     resize,
     resize_events,
     with_effective_resources,
@@ -185,7 +185,7 @@ def under_allocated() -> Pod:
 
 def test_resize_is_deferred_if_the_node_lacks_capacity() -> None:
     resizing_pod = under_allocated()
-    assert requests_increase(resizing_pod)
+    assert requests_more_than_allocated(resizing_pod)
     inputs = replace(inputs_of(resizing_pod, run(limits=Limits(0, 0, 100))), shortage=SHORTAGE)
     plan = decide(inputs)
     assert (plan.steps, plan.recheck_at) == ((), NOW + timedelta(seconds=30))
@@ -257,8 +257,8 @@ def test_container_termination_is_counted_once() -> None:
 def test_decrease_needs_no_admission() -> None:
     tree = msgspec.to_builtins(under_allocated())
     tree["status"]["containerStatuses"][0]["allocatedResources"] = {"cpu": "300m"}
-    assert not requests_increase(msgspec.convert(tree, Pod))
-    assert not requests_increase(pod(MORE))
+    assert not requests_more_than_allocated(msgspec.convert(tree, Pod))
+    assert not requests_more_than_allocated(pod(MORE))
 
 
 def test_failed_resize_stays_in_progress_with_an_error() -> None:
