@@ -1,13 +1,9 @@
 """`pybernetes why POD --to TARGET`: names the NetworkPolicies that allow or deny a connection.
 
-A connection has two `End`s: the source pod, and a destination. This module reads both from the API,
+A connection has two parties: the source pod and a destination. This module reads both from the API,
 with the user's RBAC permissions, along with the labels and the policies of their namespaces. A
 Service is replaced by its backends, since policies apply to pods. The verdicts and their wording
 come from `explanation`, which uses the same code that enforces policies in the proxy.
-
-The proxy's `model` has two more types for one side of a connection. A `Member` is the part of a pod
-that matters to policies. An `Endpoint` is what a policy's rule is matched against: an address, with
-the labels of its pod and namespace, if any. An `End` adds a display name and the policies to that.
 """
 
 import asyncio
@@ -34,14 +30,15 @@ from pybernetes.machinery.names import PORT_MAX
 from pybernetes.services.proxy.core.endpoints import Endpoints
 from pybernetes.services.proxy.core.nodes import Nodes
 from pybernetes.services.proxy.core.policy import explanation, model, quota
-from pybernetes.services.proxy.core.policy.explanation import End, Finding
-from pybernetes.services.proxy.core.policy.model import Endpoint, Member, Policy
+from pybernetes.services.proxy.core.policy.explanation import Finding, Party
+from pybernetes.services.proxy.core.policy.model import Policy
 from pybernetes.services.proxy.core.table import TCP
 
 from ..arguments import POD_KINDS
 
 SERVICE_KINDS = ("svc", "service", "services")
-ANY_NETWORK: Final = "0.0.0.0/0"
+UNKNOWN_CIDR: Final = "0.0.0.0/0"
+"""Stands in for the pod and Service CIDRs of a remote cluster, which may contain any address."""
 
 
 class Query(NamedTuple):
@@ -79,21 +76,21 @@ class _NamespaceFacts(NamedTuple):
     policies: Sequence[Policy] | None
 
 
-async def evaluate(client: ObjectsClient, spec: ClusterSpec | None, query: Query) -> str:
+async def explain(client: ObjectsClient, spec: ClusterSpec | None, query: Query) -> str:
     """Return the verdict for each port and backend. Raises ApiError, ClusterError.
 
     `spec` describes the cluster if it runs on this machine. It has the cluster's CIDRs, so without
     it the target cannot be an IP.
     """
-    return "\n".join(await _Evaluator(client, spec).evaluate(query))
+    return "\n".join(await _Explainer(client, spec).explain(query))
 
 
-def explain(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:
-    """Like `evaluate`, as the user of a kubeconfig. Raises ClusterError."""
+def explain_with_kubeconfig(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:
+    """Connect as the user of a kubeconfig, and run `explain`. Blocks. Raises ClusterError."""
 
     async def run() -> str:
         async with connect(kubeconfig) as client:
-            return await evaluate(client, spec, query)
+            return await explain(client, spec, query)
 
     try:
         return asyncio.run(run())
@@ -122,53 +119,56 @@ def _parse_port(text: str) -> _PortFilter:
     return _PortFilter(number=int(port), protocol=protocol.upper() or TCP)
 
 
-class _Evaluator:
-    """Evaluates one query, reading each namespace once. `_explain_*` return lines of output."""
+class _Explainer:
+    """Explains one query, reading each namespace once. `_explain_*` return lines of output."""
 
     def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
         self._client = client
         self._spec = spec
-        self._pod_cidr = IPv4Network(rootless.pod_cidr(spec) if spec else ANY_NETWORK)
-        self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
+        self._pod_cidr = IPv4Network(rootless.pod_cidr(spec) if spec else UNKNOWN_CIDR)
+        self._service_cidr = IPv4Network(spec.service_cidr if spec else UNKNOWN_CIDR)
         self._facts_by_namespace: dict[str, _NamespaceFacts] = {}
         self._pods_by_namespace: dict[str, Sequence[Pod]] = {}
         self._node_names: set[str] = set()
-        """The nodes of all pods that are an end of a connection."""
+        """The nodes of all pods that are a party to a connection."""
 
-    async def evaluate(self, query: Query) -> list[str]:
+    async def explain(self, query: Query) -> list[str]:
         """Return the verdicts, followed by any warnings."""
         port_filter = _parse_port(query.port)
         namespace = query.to_namespace or query.namespace
-        source = await self._end_by_pod_name(query.namespace, query.pod)
+        source = await self._party_by_pod_name(query.namespace, query.pod)
         kind, _, name = query.to.partition("/")
         if name and kind in SERVICE_KINDS:
             service = await self._client.get(Service, name, namespace)
             lines = await self._explain_service(source, service, port_filter)
             lines += await self._dns_warnings(source, query)
         elif name and kind in POD_KINDS:
-            destination = await self._end_by_pod_name(namespace, name)
+            destination = await self._party_by_pod_name(namespace, name)
             lines = _explain_direct(source, destination, port_filter)
         else:
             lines = await self._explain_address(source, _parse_address(query.to), port_filter)
         return lines + await self._enforcement_warnings()
 
     async def _explain_address(
-        self, source: End, address: str, port_filter: _PortFilter
+        self, source: Party, address: str, port_filter: _PortFilter
     ) -> list[str]:
         """Explain connections to an IP: that of cluster DNS, a Service, a node, a pod or a host."""
         if self._spec is None:
             raise ClusterError(
                 "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
             )
-        if address != self._spec.dns_address:
-            for service in await self._list_services(address, source.namespace):
-                if address in _addresses_of(service):
-                    return await self._explain_service(source, service, port_filter)
-                port = _port_with_node_port(service, port_filter)
-                if port is not None and address in await self._node_addresses():
-                    service_port = _PortFilter(number=port.port, protocol=port_filter.protocol)
-                    return await self._explain_service(source, service, service_port)
-        destination = await self._end_by_address(address, source.namespace)
+        # Cluster DNS is built into the proxy, so no Service's backends lead to it.
+        is_cluster_dns = address == self._spec.dns_address
+        services = () if is_cluster_dns else await self._list_services(address, source.namespace)
+        for service in services:
+            if address in _addresses_of(service):
+                return await self._explain_service(source, service, port_filter)
+            # On a node's IP, `--port` may be the nodePort of one of the Service's ports.
+            service_port = _port_with_node_port(service, port_filter)
+            if service_port is not None and address in await self._node_addresses():
+                only_that_port = _PortFilter(service_port.port, protocol=port_filter.protocol)
+                return await self._explain_service(source, service, only_that_port)
+        destination = await self._party_at(address, source.namespace)
         return _explain_direct(source, destination, port_filter)
 
     async def _list_services(self, address: str, own_namespace: str) -> Sequence[Service]:
@@ -186,7 +186,7 @@ class _Evaluator:
             return services
 
     async def _explain_service(
-        self, source: End, service: Service, port_filter: _PortFilter
+        self, source: Party, service: Service, port_filter: _PortFilter
     ) -> list[str]:
         """Explain connections to the backends of each wanted port of a Service."""
         title = f"service {service.metadata.namespace}/{service.metadata.name}"
@@ -205,79 +205,89 @@ class _Evaluator:
         return lines
 
     async def _examine_backends(
-        self, source: End, service: Service, port: ServicePort
+        self, source: Party, service: Service, port: ServicePort
     ) -> list[Finding]:
         """Return the finding for each backend of a Service's port."""
         meta = service.metadata
         protocol = port.protocol or TCP
         if model.gateway_fronts(service):
-            # The proxy's built-in HTTP gateway serves this Service, so it has no pods. A policy
-            # can name the gateway by its labels, or by the Service's IP.
-            ends = [
-                await self._end_of_member("the gateway", model.GATEWAY),
-                _end_without_pod(service.spec.cluster_ip),
+            # The proxy's built-in HTTP gateway serves this Service, so it has no pods. A policy may
+            # allow the gateway by its labels or by the Service's IP, so the proxy tries both.
+            by_labels = await self._built_in_server("the gateway", model.GATEWAY)
+            by_ip = _bare_address(service.spec.cluster_ip)
+            return [
+                explanation.examine(source, gateway, protocol, port.port)
+                for gateway in (by_labels, by_ip)
             ]
-            return [explanation.examine(source, end, protocol, port.port) for end in ends]
         selector = f"{well_known.SERVICE_NAME}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
         # `Endpoints` picks the Service's backends as the proxy does, here for the traffic policy
         # Cluster. Without nodes there is no topology to prefer, so the backends of all zones count.
-        no_nodes = Nodes({}, (), self._service_cidr)
+        no_nodes = Nodes(by_name={}, machine_ips=(), services=self._service_cidr)
+        backends = Endpoints(port, slices.items, no_nodes).cluster(local_nodes=())
         findings = []
-        for address, target_port in Endpoints(port, slices.items, no_nodes).cluster(()):
-            backend = await self._end_by_address(address, meta.namespace)
+        for address, target_port in backends:
+            backend = await self._party_at(address, meta.namespace)
             findings.append(explanation.examine(source, backend, protocol, target_port))
         return findings
 
-    async def _end_by_pod_name(self, namespace: str, name: str) -> End:
+    async def _party_by_pod_name(self, namespace: str, name: str) -> Party:
         """Return a pod that the user has named. A hostNetwork pod counts as its node."""
         pod = await self._client.get(Pod, name, namespace)
         if pod.spec.host_network and pod.status.pod_ip:
-            title = f"pod {namespace}/{name} (hostNetwork)"
-            return End(title, namespace, Endpoint(pod.status.pod_ip), is_node=True)
-        if (end := await self._end_of_pod(pod)) is None:
+            return Party(
+                name=f"pod {namespace}/{name} (hostNetwork)",
+                namespace=namespace,
+                endpoint=model.Endpoint(pod.status.pod_ip),
+                is_node=True,
+            )
+        if (party := await self._party_of_pod(pod)) is None:
             raise ClusterError(f"pod {namespace}/{name} has no IP: it is {pod.status.phase}")
-        return end
+        return party
 
-    async def _end_by_address(self, address: str, namespace: str) -> End:
+    async def _party_at(self, address: str, namespace: str) -> Party:
         """Return the pod or host with this address. `namespace` is searched first."""
         if self._spec is not None and address == self._spec.dns_address:
-            return await self._end_of_member("cluster DNS", model.cluster_dns(address))
+            return await self._built_in_server("cluster DNS", model.cluster_dns(address))
         if namespace not in self._pods_by_namespace:
             self._pods_by_namespace[namespace] = (await self._client.list(Pod, namespace)).items
         pods = [pod for pod in self._pods_by_namespace[namespace] if pod.status.pod_ip == address]
         if not pods and IPv4Address(address) in self._pod_cidr:
             pods += (await self._client.list(Pod, field_selector=f"status.podIP={address}")).items
         for pod in pods:
-            if (end := await self._end_of_pod(pod)) is not None:
-                return end
-        return _end_without_pod(address)
+            if (party := await self._party_of_pod(pod)) is not None:
+                return party
+        return _bare_address(address)
 
-    async def _end_of_pod(self, pod: Pod) -> End | None:
-        """Return a pod with its declared ports; None if it is not on the pod network."""
-        if (member := model.member(pod)) is None:
+    async def _party_of_pod(self, pod: Pod) -> Party | None:
+        """Return a pod as a party; None if it is not on the pod network."""
+        if (identity := model.member(pod)) is None:
             return None
         self._node_names.add(pod.spec.node_name)
-        end = await self._end_of_member(f"pod {member.namespace}/{pod.metadata.name}", member)
-        ports = [
+        title = f"pod {identity.namespace}/{pod.metadata.name}"
+        party = await self._party_in_namespace(title, identity)
+        container_ports = [
             model.NamedPort(port.name, port.protocol or TCP, port.container_port)
             for container in pod.spec.containers
             for port in container.ports
         ]
-        return end._replace(ports=ports)
+        return party._replace(container_ports=container_ports)
 
-    async def _end_of_member(self, title: str, member: Member) -> End:
-        """Return the end for something that policies can name: a pod, the gateway or cluster DNS.
+    async def _built_in_server(self, title: str, identity: model.Member) -> Party:
+        """Return a part of the proxy. Rules can match it like a pod, but no policy isolates it."""
+        party = await self._party_in_namespace(title, identity)
+        return party._replace(policies=())
 
-        The last two are parts of the proxy. They have no UID, and no policy isolates them.
-        """
-        facts = await self._read_namespace(member.namespace)
-        labels = facts.labels or {well_known.NAMESPACE_NAME: member.namespace}
-        return End(
-            title,
-            member.namespace,
-            member.endpoint(labels),
-            policies=facts.policies if member.uid else (),
+    async def _party_in_namespace(self, title: str, identity: model.Member) -> Party:
+        """Combine a pod's own labels and address with the labels and policies of its namespace."""
+        facts = await self._read_namespace(identity.namespace)
+        # Even if RBAC hides the labels, one is known: every namespace is labelled with its name.
+        namespace_labels = facts.labels or {well_known.NAMESPACE_NAME: identity.namespace}
+        return Party(
+            name=title,
+            namespace=identity.namespace,
+            endpoint=identity.endpoint(namespace_labels),
+            policies=facts.policies,
             has_namespace_labels=facts.labels is not None,
         )
 
@@ -299,7 +309,7 @@ class _Evaluator:
         nodes = (await self._client.list(Node)).items
         return {address for node in nodes for address in model.node_addresses(node)}
 
-    async def _dns_warnings(self, source: End, query: Query) -> list[str]:
+    async def _dns_warnings(self, source: Party, query: Query) -> list[str]:
         """Return a warning if policies keep the source pod from resolving a Service's name."""
         policies = source.policies or ()
         if not any(model.EGRESS in policy.rules for policy in policies):
@@ -332,7 +342,7 @@ class _Evaluator:
         return [f"Warning: NetworkPolicies are not enforced: {reason}" for reason in reasons]
 
 
-def _explain_direct(source: End, destination: End, port_filter: _PortFilter) -> list[str]:
+def _explain_direct(source: Party, destination: Party, port_filter: _PortFilter) -> list[str]:
     """Explain connections that go straight to a pod or host, and not through a Service.
 
     If `--port` gives no number, the destination's declared ports are tried.
@@ -342,7 +352,7 @@ def _explain_direct(source: End, destination: End, port_filter: _PortFilter) -> 
     else:
         ports = [
             (port.protocol, port.number)
-            for port in (*destination.endpoint.ports, *destination.ports)
+            for port in _declared_ports(destination)
             if port_filter.selects(port.name, port.protocol, port.number)
         ]
     if not ports:
@@ -354,9 +364,15 @@ def _explain_direct(source: End, destination: End, port_filter: _PortFilter) -> 
     return lines
 
 
-def _end_without_pod(address: str) -> End:
-    """Return an end that policies can match only by its IP."""
-    return End(name=address, namespace="", endpoint=Endpoint(address))
+def _declared_ports(party: Party) -> list[model.NamedPort]:
+    """Return a party's ports. A regular container's named port is listed twice."""
+    named_ports = party.endpoint.ports  # these include the ports of sidecars and of cluster DNS
+    return [*named_ports, *party.container_ports]
+
+
+def _bare_address(address: str) -> Party:
+    """Return a party that policies can match only by its IP."""
+    return Party(name=address, namespace="", endpoint=model.Endpoint(address))
 
 
 def _addresses_of(service: Service) -> list[str]:

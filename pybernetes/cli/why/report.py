@@ -77,7 +77,7 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
         namespace = arguments.namespace or default_namespace
         try:
             if arguments.to is not None:
-                from .connection import Query, evaluate
+                from .connection import Query, explain
 
                 query = Query(
                     namespace,
@@ -86,7 +86,7 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
                     to_namespace=arguments.to_namespace,
                     port=arguments.port,
                 )
-                return await evaluate(connection.client, spec, query)
+                return await explain(connection.client, spec, query)
             reporter = _Reporter(connection, spec, namespace, name, arguments)
             if arguments.node:
                 return await reporter.report_pod_on_node(arguments.node)

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from pybernetes.cli.why.connection import Query, explain
+from pybernetes.cli.why.connection import Query, explain_with_kubeconfig
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import policy_table
 from pybernetes.operations import faults
@@ -112,7 +112,9 @@ class World:
 
     def why(self, client, to, port="", kubeconfig=None):
         question = Query("default", client, to, "", port)
-        return explain(self.spec, kubeconfig or self.spec.kubeconfig, question).splitlines()
+        return explain_with_kubeconfig(
+            self.spec, kubeconfig or self.spec.kubeconfig, question
+        ).splitlines()
 
     def assert_guest_is_denied(self):
         assert [self.connects(each, "vault") for each in ("clerk", "guest")] == [True, False]

@@ -18,16 +18,16 @@ UNKNOWN = "unknown"
 NAMES_SHOWN: Final = 3
 
 
-class End(NamedTuple):
-    """One end of a connection, as far as the caller may read it."""
+class Party(NamedTuple):
+    """The client or the server of a connection, as far as the caller may read it."""
 
     name: str
     namespace: str
     endpoint: Endpoint
     policies: Sequence[Policy] | None = ()
     """The NetworkPolicies in the endpoint's namespace; None if the caller may not list them."""
-    ports: Sequence[NamedPort] = ()
-    """All declared ports, including unnamed ones."""
+    container_ports: Sequence[NamedPort] = ()
+    """The ports of the pod's regular containers, including unnamed ones."""
     has_namespace_labels: bool = True
     """Whether the caller may read the labels of the endpoint's namespace."""
     is_node: bool = False
@@ -43,7 +43,7 @@ class Finding(NamedTuple):
     reasons: tuple[str, ...]
 
 
-def examine(client: End, server: End, protocol: str, port: int) -> Finding:
+def examine(client: Party, server: Party, protocol: str, port: int) -> Finding:
     """Evaluate the client's egress policies and the server's ingress policies."""
     connection = Connection(client.endpoint, server.endpoint, protocol, port)
     if client.is_node or client.endpoint.address == server.endpoint.address:
@@ -67,7 +67,7 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
     return Finding(server.name, protocol, port, outcome, reasons)
 
 
-def format_direct(client: End, finding: Finding) -> Iterator[str]:
+def format_direct(client: Party, finding: Finding) -> Iterator[str]:
     """Yield the lines about a connection to a pod or an address."""
     server, protocol, port, outcome, reasons = finding
     yield f"{client.name} -> {server}, port {port}/{protocol}: {outcome}"
@@ -75,7 +75,7 @@ def format_direct(client: End, finding: Finding) -> Iterator[str]:
 
 
 def format_service(
-    client: End, service: str, protocol: str, port: int, backends: Sequence[Finding]
+    client: Party, service: str, protocol: str, port: int, backends: Sequence[Finding]
 ) -> Iterator[str]:
     """Yield the lines about a Service port. Backends with the same reasons are shown together."""
     outcomes = [backend.outcome for backend in backends]
@@ -94,7 +94,7 @@ def format_service(
         yield from (f"    {reason}" for reason in finding.reasons)
 
 
-def _explain_verdict(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, str]:
+def _explain_verdict(direction: str, verdict: Verdict, pod: Party, peer: Party) -> tuple[str, str]:
     """Return the outcome of one pod's policies for a peer, and the reason in words.
 
     `verdict.isolating` are the policies that restrict the pod in this direction. `verdict.allowing`

@@ -3,13 +3,13 @@
 import pytest
 
 from pybernetes.services.proxy.core.policy import explanation, model
-from pybernetes.services.proxy.core.policy.explanation import End, Finding
+from pybernetes.services.proxy.core.policy.explanation import Finding, Party
 from tests.support.network_policies import app, pod, policy
 
 
 def end(name, address, *peers):
     policies = [model.parse(*policy("in", app(name), ingress=[{"from": [x]}])) for x in peers]
-    return End(name, "default", pod(name, address)[1].endpoint({}), policies)
+    return Party(name, "default", pod(name, address)[1].endpoint({}), policies)
 
 
 WEB = end("web", "10.244.1.2")
