@@ -1,10 +1,17 @@
 """Relays the connections of our listeners, unparsed, to grpc.aio on a private Unix socket.
 
-grpc.aio cannot take over a socket from the supervisor or from another worker, limit unauthenticated
-connections, close those of a removed CA, or make a client certificate optional. So our listener
-accepts connections and terminates TLS. For each client, the relay binds a socket to a random
-abstract name and connects it to the private socket. grpc.aio reports that name as a call's peer,
-and `Relay.authenticate` looks up the real client by it.
+    client --TCP, TLS--> RelayedConnection <-> _ServerEnd --Unix socket--> grpc.aio
+
+Our own listener accepts the connections and terminates TLS, because grpc.aio cannot:
+
+- take over a listening socket from the supervisor or from another worker,
+- limit the number of unauthenticated connections,
+- close the connections whose CA has been removed,
+- make a client certificate optional.
+
+So grpc.aio never sees the real client. To tell clients apart, the relay gives each client's Unix
+socket a random name. grpc.aio reports that name as the peer of a call, and `Relay.authenticate`
+maps it back to the client.
 """
 
 import asyncio
@@ -39,12 +46,15 @@ def _random_name() -> str:
 def _bind_privately(bind: Callable[[str], object], resources: ExitStack) -> str:
     """Have the server bind a Unix socket; return an address that only this process can use.
 
-    The address is the /proc path of an open descriptor. The file is removed at once, so a crash
-    leaves nothing behind. Raises OSError.
+    The socket's file is deleted at once, so no other process finds it and a crash leaves nothing
+    behind. Linux can still connect to it through `/proc/self/fd/N`, as long as a descriptor refers
+    to the file. That path is the address. Raises OSError.
     """
+    # A socket's path is limited to 107 bytes, which the directory's real path may exceed.
     with temporary_directory() as directory, short_path(directory) as short_directory:
-        bind(f"unix:{short_directory}/grpc")
-        descriptor = os.open(f"{short_directory}/grpc", O_PATH)
+        socket_path = f"{short_directory}/grpc"
+        bind(f"unix:{socket_path}")
+        descriptor = os.open(socket_path, O_PATH)  # only O_PATH can open the file of a socket
         resources.callback(os.close, descriptor)
         return path_of(descriptor)
 
@@ -57,6 +67,19 @@ def _bind_abstract(bind: Callable[[str], object]) -> str:
     name = _random_name()
     bind(SCHEME + name)
     return "\0" + name
+
+
+def _connect_unix_socket(*, own_name: str, server_address: str) -> socket.socket:
+    """Return a connected socket, which the server sees under `own_name`. Raises OSError."""
+    unix_socket = socket.socket(socket.AF_UNIX)
+    try:
+        unix_socket.setblocking(False)
+        unix_socket.bind("\0" + own_name)  # a leading NUL makes the name abstract
+        unix_socket.connect(server_address)  # Unix sockets connect at once, or fail
+    except BaseException:
+        unix_socket.close()
+        raise
+    return unix_socket
 
 
 class Relay:
@@ -73,8 +96,8 @@ class Relay:
             # A service must also start on a full or read-only disk.
             log.warning("cannot create a private socket; using an abstract one", error=str(error))
             self.address = _bind_abstract(bind)
-        self.check: Check | None = None
-        """Authenticates every call whose client has no certificate."""
+        self.authenticate_by_headers: Check | None = None
+        """Returns the peer of a call without a client certificate, or None to refuse the call."""
         self._connections: dict[str, RelayedConnection] = {}
         self._connecting: set[asyncio.Task[None]] = set()
         self._no_connections = asyncio.Event()
@@ -86,13 +109,16 @@ class Relay:
         """Return the client behind a call's gRPC peer name; None if the call must be refused."""
         connection = self._connections.get(name)
         if connection is None:
-            return None
+            return None  # the client has left, or the call did not come through the relay
         peer = connection.peer
         if connection.is_trusted:
-            peer.authenticated()  # the connection no longer counts as anonymous
-        elif peer.certificate is None and self.check is not None:
-            return await self.check(peer, method, headers())
-        return peer
+            connection.lift_anonymous_limits()
+            return peer
+        if peer.certificate is not None:
+            return peer  # TLS has verified the certificate
+        if self.authenticate_by_headers is None:
+            return peer  # this server accepts calls without credentials
+        return await self.authenticate_by_headers(peer, method, headers())
 
     async def close(self) -> None:
         """End all connections; called once the server has stopped."""
@@ -123,11 +149,7 @@ class Relay:
     async def _connect(self, connection: "RelayedConnection") -> None:
         loop = asyncio.get_running_loop()
         try:
-            with socket.socket(socket.AF_UNIX) as unix_socket:
-                unix_socket.setblocking(False)
-                unix_socket.bind("\0" + connection.name)
-                unix_socket.connect(self.address)  # Unix sockets connect at once, or fail
-                connected = socket.socket(fileno=unix_socket.detach())
+            connected = _connect_unix_socket(own_name=connection.name, server_address=self.address)
             await loop.create_unix_connection(partial(_ServerEnd, connection), sock=connected)
         except OSError as error:
             log.warning("cannot relay a connection", peer=connection.peer.address, error=str(error))
@@ -175,27 +197,28 @@ class RelayedConnection(_RelayEnd):
         relay: Relay,
         anonymous: AnonymousConnections,
         *,
-        release: "Callable[[RelayedConnection], None]" = lambda connection: None,
+        unregister: "Callable[[RelayedConnection], None]" = lambda connection: None,
         is_trusted: bool = False,
     ) -> None:
         """`anonymous` limits the listener's unauthenticated connections, by closing the oldest.
 
-        `release` tells the HTTP server that its graceful shutdown need not wait for this
-        connection. `is_trusted` means that TLS has verified the client, or that the listener trusts
-        everyone.
+        `unregister` takes this connection off the list that the HTTP server waits for when it shuts
+        down. `is_trusted` is for a listener that needs no authentication per call: its TLS
+        handshake requires a client certificate, or it trusts everyone.
         """
         self.is_trusted = is_trusted
         self.name = _random_name()
+        self.lift_anonymous_limits = partial(anonymous.discard, self.name)
         self._relay = relay
         self._anonymous = anonymous
-        self._release = release
+        self._unregister = unregister
         self._early_data: list[bytes] | None = []
         """Data received before the server is connected; None once it is connected."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Record the peer, and connect to the server."""
         self.transport = cast("asyncio.Transport", transport)
-        self.peer = peer_of(transport, authenticated=partial(self._anonymous.discard, self.name))
+        self.peer = peer_of(transport, authenticated=self.lift_anonymous_limits)
         if self.peer.certificate is None:
             self._anonymous.add(self.name, self.abort)
         self._relay.opened(self)
@@ -222,12 +245,16 @@ class RelayedConnection(_RelayEnd):
         """Close the server's end too."""
         self._relay.closed(self)
         self._anonymous.discard(self.name)
-        self._release(self)
+        self._unregister(self)
         super().connection_lost(exc)
 
     def drain(self) -> None:
-        """Leave draining to the gRPC server, which tracks the calls in flight and stops next."""
-        self._release(self)
+        """Let the HTTP server, which is shutting down, go on without waiting for this connection.
+
+        The connection stays open, because the relay cannot see which calls are in flight. The gRPC
+        server can, and it finishes them when it stops next.
+        """
+        self._unregister(self)
 
     def abort(self) -> None:
         """Close at once."""

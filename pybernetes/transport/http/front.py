@@ -98,7 +98,7 @@ class Front:
         self._clock = clock
         self._tls_context = context
         if isinstance(grpc, Relay) and grpc_check is not None:
-            grpc.check = grpc_check
+            grpc.authenticate_by_headers = grpc_check
         elif callable(grpc) and grpc_check is not None:
             from .authenticated import authenticated
 
@@ -220,7 +220,7 @@ class Front:
         if not is_http2:
             connection = Http1Connection(self, peer_of(transport))
         elif isinstance(self._grpc, Relay):
-            connection = RelayedConnection(self._grpc, self.anonymous, release=self.unregister)
+            connection = RelayedConnection(self._grpc, self.anonymous, unregister=self.unregister)
         else:
             connection = self._http2_connection(self._grpc)
         return connection if self.admit(connection) else None
@@ -324,7 +324,7 @@ class _ProtocolSniffer(asyncio.Protocol):
 def require_client_certificate(grpc: GrpcAccept) -> GrpcAccept:
     """Wrap `grpc` so that calls without a client certificate are refused."""
     if isinstance(grpc, Relay):
-        grpc.check = _reject_all  # only calls without a certificate are checked
+        grpc.authenticate_by_headers = _reject_all  # only calls without a certificate are checked
         return grpc
     from .authenticated import refuse
 
