@@ -416,19 +416,21 @@ class _Checker:
         """Return the types of the variables of a macro."""
         range_type = self.check_and_resolve(node.collection)
         if range_type.kind == "list":
-            key_type, value_type = INT, range_type.parameters[0]
+            key_type = INT
+            value_type = range_type.parameters[0]
         elif range_type.kind == "map":
-            key_type, value_type = range_type.parameters[0], range_type.parameters[1]
+            key_type = range_type.parameters[0]
+            value_type = range_type.parameters[1]
         elif range_type.kind in _UNKNOWN_KINDS:
             self.bindings.fits([DYN], [range_type])  # binds a type parameter to dyn
-            key_type, value_type = DYN, DYN
+            key_type = value_type = DYN
         else:
             self.issues.report(
                 node.collection.at,
                 f"expression of type '{range_type}' cannot be range of a comprehension "
                 "(must be list, map, or dynamic)",
             )
-            key_type, value_type = ERROR, ERROR
+            key_type = value_type = ERROR
         if len(node.names) == 1:
             return {node.names[0]: value_type if range_type.kind == "list" else key_type}
         return dict(zip(node.names, (key_type, value_type), strict=True))

@@ -170,7 +170,7 @@ class Snapshot:
         self.secrets: Mapping[tuple[str, str], SecretContent] = {}
         """The Secrets that Ingresses refer to, by namespace and name."""
         self.secrets_not_fetched: Collection[tuple[str, str]] = set()
-        """Those that are left out of `secrets`, because of an error or a limit."""
+        """The Secrets that are left out of `secrets`, because of an error or a limit."""
         self.unreadable_resources: set[str] = set()
         """The resources that the caller may not list."""
         self.lookups: dict[Lookup, Mapping[Ref, Json] | None] = {}
