@@ -16,7 +16,7 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     config, core           flags; the pure state machine
 
 The pysyncobj library runs elections, and appends, matches and commits every entry, with any number
-of members. `raft/engine.py` adds fsync, PreVote and flow control, and the log and snapshots are
+of members. Our `raft/` package adds fsync, PreVote and flow control, and the log and snapshots are
 ours (docs/store.md). Reads use ReadIndex. Membership is replicated state (ADR 14).
 
 Every member applies the same commands to the same state machine (`core/mvcc.py`). It keeps records

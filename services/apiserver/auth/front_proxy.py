@@ -28,10 +28,7 @@ class FrontProxy:
         self._ca = self._bundle.newest()
         self._verifier = ClientCertVerifier(self._ca, self._pair)
         self._allowed_names = frozenset(options.requestheader_allowed_names)
-        # `distinct` returns the set of certificates in a PEM bundle.
-        if not self._allowed_names and certificate_set(self._ca) & certificate_set(
-            tls.ca.read_bytes()
-        ):
+        if not self._allowed_names and _share_a_certificate(self._ca, tls.ca.read_bytes()):
             raise ValueError(
                 "--requestheader-client-ca-file and --tls-ca share a certificate, so any client "
                 "could name any user; set --requestheader-allowed-names"
@@ -82,3 +79,7 @@ def _first_value(headers: Headers, names: Sequence[str]) -> str:
 
 def _lower(names: Sequence[str]) -> tuple[str, ...]:
     return tuple(name.lower() for name in names)
+
+
+def _share_a_certificate(bundle: bytes, other_bundle: bytes) -> bool:
+    return not certificate_set(bundle).isdisjoint(certificate_set(other_bundle))

@@ -72,7 +72,7 @@ async def _start(
 
 async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
     """Answer the first worker's questions, and stop this process when that one exits."""
-    # Messages other than questions go to `note`, which ignores them.
+    # Any other message is a worker's state, which this worker ignores.
     await sockets.listen(control, worker.answer, on_state=lambda _: None)
     raise crashes.Fatal("the first worker has exited")
 

@@ -84,8 +84,8 @@ class Network:
         self.bound = bound or Bound()
         """The listening sockets, including those that are inherited from the previous proxy.
 
-        `bound.claim(key, make)` calls `make` with the inherited socket or None, and registers and
-        returns the result.
+        `bound.claim(key, factory)` calls `factory` with the inherited socket or None, and registers
+        and returns the result.
         """
 
     def pick(
