@@ -75,9 +75,8 @@ def tracked_by(quota_key: str) -> GroupResource | None:
         return CLAIMS
     if quota_key.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
-    if quota_key in _POD_KEYS or quota_key.startswith(
-        (_HUGE_PAGES_PREFIX, f"requests.{_HUGE_PAGES_PREFIX}")
-    ):
+    is_huge_pages = quota_key.removeprefix("requests.").startswith(_HUGE_PAGES_PREFIX)
+    if quota_key in _POD_KEYS or is_huge_pages:
         return PODS
     return PODS if quota_key.startswith("requests.") and _is_extended(quota_key) else None
 

@@ -261,9 +261,7 @@ def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[
     mappings_path = f"{path}.claimMappings"
     username_config = trees.dict_at(mappings, "username")
     username = parser.parse_mapping(username_config, f"{mappings_path}.username", needs_prefix=True)
-    if not trees.text_at(username_config, "claim") and not trees.text_at(
-        username_config, "expression"
-    ):
+    if not any(trees.text_at(username_config, source) for source in ("claim", "expression")):
         detail = "claim or expression is required"
         parser.causes.append(checks.required(f"{mappings_path}.username", detail))
     extra = parser.parse_extra(mappings, mappings_path)

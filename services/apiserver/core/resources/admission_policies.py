@@ -31,6 +31,7 @@ _MUTABLE_OPERATIONS: Final = ("*", "CONNECT", "CREATE", "UPDATE")
 _DENIAL_REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 _PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 """For each patchType of a mutation, the field that holds its expression."""
+_CEL_IDENTIFIER: Final = re.compile("[_a-zA-Z][_a-zA-Z0-9]*")
 _CEL_RESERVED_WORDS: Final = re.compile(
     "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|"
     "namespace|return|var|void|while"
@@ -218,9 +219,7 @@ def _validate_and_define_variables(spec: Json, compiler: "Compiler") -> Causes:
         name = variable.get("name") or ""
         if not name.strip():
             yield checks.required(f"{path}.name", "name is not specified")
-        elif not re.fullmatch("[_a-zA-Z][_a-zA-Z0-9]*", name) or _CEL_RESERVED_WORDS.fullmatch(
-            name
-        ):
+        elif not _CEL_IDENTIFIER.fullmatch(name) or _CEL_RESERVED_WORDS.fullmatch(name):
             yield checks.invalid(f"{path}.name", name, "must be a valid CEL identifier")
         expression = variable.get("expression") or ""
         if not expression.strip():

@@ -166,17 +166,19 @@ class CertificateSigningRequests(Strategy):
         old_status = trees.dict_at(old, "status")
         if subresource == "status":  # `validate` is not called for this subresource
             yield from _validate_status(new_status)
+
+        def change_in_count(condition_type: str) -> int:
+            new_count = len(_conditions_of_type(new_status, condition_type))
+            old_count = len(_conditions_of_type(old_status, condition_type))
+            return new_count - old_count
+
         for condition_type in _IRREVERSIBLE_CONDITIONS:
-            if len(_conditions_of_type(new_status, condition_type)) < len(
-                _conditions_of_type(old_status, condition_type)
-            ):
+            if change_in_count(condition_type) < 0:
                 detail = f'updates may not remove a condition of type "{condition_type}"'
                 yield checks.forbidden("status.conditions", detail)
         if subresource != "approval":
             for condition_type in _DECISION_CONDITIONS:
-                if len(_conditions_of_type(new_status, condition_type)) > len(
-                    _conditions_of_type(old_status, condition_type)
-                ):
+                if change_in_count(condition_type) > 0:
                     detail = f'updates may not add a condition of type "{condition_type}"'
                     yield checks.forbidden("status.conditions", detail)
         if (

@@ -163,9 +163,9 @@ def _forbid_other_changes(new: Json, old: Json, list_name: str) -> Causes:
     for (path, new_container), old_container in zip(
         trees.indexed(new, f"spec.{list_name}"), old_containers, strict=True
     ):
-        if _without_resizable_resources(new_container) == _without_resizable_resources(
-            old_container
-        ):
+        new_immutable_part = _without_resizable_resources(new_container)
+        old_immutable_part = _without_resizable_resources(old_container)
+        if new_immutable_part == old_immutable_part:
             continue
         if list_name == "containers":
             yield checks.forbidden("spec", "only cpu and memory resources are mutable")

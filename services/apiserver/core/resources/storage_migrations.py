@@ -81,9 +81,8 @@ class StorageVersionMigrations(Strategy):
             detail = "Both success and failed conditions cannot be true at the same time"
             yield checks.invalid(_CONDITIONS_PATH, conditions, detail)
         for condition_type, name_in_error in _OUTCOMES.items():
-            if condition_type in _true_condition_types(
-                old
-            ) and condition_type not in _true_condition_types(new):
+            was_true = condition_type in _true_condition_types(old)
+            if was_true and condition_type not in _true_condition_types(new):
                 detail = f"{name_in_error} condition cannot be set to false once it is true"
                 yield checks.invalid(_CONDITIONS_PATH, conditions or None, detail)
 

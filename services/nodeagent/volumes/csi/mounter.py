@@ -131,10 +131,8 @@ class CsiMounter:
             await driver.publish(publish_request)
         if was_mounted:
             return target
-        # Apply the fsGroup ourselves, unless the driver has done so while mounting.
-        if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(
-            volume, driver_object
-        ):
+        driver_has_applied_fs_group = Feature.VOLUME_MOUNT_GROUP in features
+        if not driver_has_applied_fs_group and csi.applies_fs_group(volume, driver_object):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         _write_record(target, make_record(is_complete=True))
