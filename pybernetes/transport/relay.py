@@ -76,7 +76,7 @@ def _connect_unix_socket(*, own_name: str, server_address: str) -> socket.socket
         unix_socket.setblocking(False)
         unix_socket.bind("\0" + own_name)  # a leading NUL makes the name abstract
         unix_socket.connect(server_address)  # Unix sockets connect at once, or fail
-    except BaseException:
+    except OSError:
         unix_socket.close()
         raise
     return unix_socket
