@@ -7,7 +7,7 @@ How a container starts:
    the container's directory. All of a container's state is there (`container.Container`).
 3. `Engine.start` asks the fork server (`shim/server.py`) for a *shim* (`shim/run.py`): a small
    process that supervises this one container.
-4. The shim forks the container's first process, and records the start.
+4. The shim launches the container's first process, and records the start.
 5. That process takes the steps of `shim/setup/steps.py`: it joins its cgroups and namespaces,
    builds its root, takes its user and restrictions, and executes its program.
 6. From then on the shim only copies the output to the log and to attached clients. At the exit it

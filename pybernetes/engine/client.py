@@ -20,6 +20,7 @@ SERVE is the verb of the fork server itself. A *traced* container is emulated wi
 
 import asyncio
 import json
+import marshal
 import os
 import signal
 import socket
@@ -90,22 +91,22 @@ class Engine:
         """Have the server fork a process for a request; return the streams that lead to it.
 
         Each request gets a new socket pair, whose other end is passed to the server. The fork reads
-        the request from it: its length, along with `descriptors`, and then its JSON.
+        the request from it: its length, along with `descriptors`, and then its content.
         """
-        request_json = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
+        request = marshal.dumps({"verb": verb, "directory": str(directory), **fields})
         own_socket, shim_socket = socket.socketpair()
         with shim_socket, ExitStack() as on_failure:
             on_failure.enter_context(own_socket)
             if descriptors:
-                socket.send_fds(own_socket, [LENGTH.pack(len(request_json))], descriptors)
+                socket.send_fds(own_socket, [LENGTH.pack(len(request))], descriptors)
             else:
-                own_socket.sendall(LENGTH.pack(len(request_json)))
+                own_socket.sendall(LENGTH.pack(len(request)))
             # This does not block: the buffer holds hundreds of requests, each served in a
             # millisecond.
             socket.send_fds(self.prepare(), [b"."], [shim_socket.fileno()])
             on_failure.pop_all()
         reader, writer = await asyncio.open_unix_connection(sock=own_socket)
-        writer.write(request_json)
+        writer.write(request)
         return reader, writer
 
     async def create(self, path: Path, spec: Spec) -> Container:
@@ -132,7 +133,7 @@ class Engine:
         with suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT_S):
                 response = await self._call_server(RUN, container.path, boot=boot_id())
-        # The shim opens the log once the process runs. The container must then not be started
+        # The shim creates the log once the process runs. The container must then not be started
         # again, even if the response was lost because the caller was paused or the shim was killed.
         never_started = not response and not container.log.exists()
         if never_started:

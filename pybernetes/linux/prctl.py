@@ -31,6 +31,6 @@ def die_with_parent() -> None:
     prctl(SET_PDEATHSIG, signal.SIGKILL)
 
 
-def adopt_orphans() -> None:
-    """Make this process the parent of its orphaned descendants. gVisor's refusal is ignored."""
-    libc.prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+def adopt_orphans() -> bool:
+    """Make this process the parent of its orphaned descendants; return False if gVisor refuses."""
+    return bool(libc.prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0)

@@ -48,7 +48,7 @@ CATCH_ALL_ALLOWED = {
     "services/nodeagent/boundaries.py": "one sync, probe, hook or session, or one of the loops",
     "services/nodeagent/simulated/workers.py": "one node's sync, or one pod's",
     "pybernetes/engine/shim/enter.py": "a forked process's outermost frame",
-    "pybernetes/engine/shim/run.py": "a forked process's outermost frame",
+    "pybernetes/engine/shim/launch.py": "a forked process's outermost frame",
     "pybernetes/engine/shim/traced/tracer.py": "the tracer's outermost frame",
     "pybernetes/engine/shim/server.py": "a forked process's outermost frame",
     "pybernetes/engine/images/unpack.py": "a process: the error goes to its parent",

@@ -126,8 +126,9 @@ class Console:
         outputs: dict[int, str],
         stdin: int | None,
         listener: socket.socket,
-        spec: Spec,
         terminal: int | None,
+        *,
+        is_stdin_once: bool,
     ) -> None:
         """`outputs` maps descriptors to stream names. `terminal` is the PTY master, if any."""
         self._log = log
@@ -136,7 +137,7 @@ class Console:
         self._listener = listener
         self._pty_master = terminal
         # A PTY master cannot be closed for input alone.
-        self._is_stdin_once = spec.stdin_once and terminal is None
+        self._is_stdin_once = is_stdin_once and terminal is None
         self._clients: dict[int, Client] = {}
         self._pending_input = b""
         self._has_input_ended = False
@@ -328,10 +329,8 @@ class Pipes(NamedTuple):
     """Both ends of a container's standard streams."""
 
     container_ends: Streams | None
-    outputs: dict[int, str]
-    """The descriptors that the shim reads, with their stream names."""
-    stdin: int | None
-    """The descriptor that the shim writes, if the container takes input."""
+    shim_ends: dict[str, int]
+    """By the name of the stream. There is a `stdin` only if the container takes input."""
 
 
 def create_pipes(spec: Spec) -> Pipes:
@@ -341,16 +340,12 @@ def create_pipes(spec: Spec) -> Pipes:
     is valid inside the container.
     """
     if spec.tty:
-        return Pipes(container_ends=None, outputs={}, stdin=None)
+        return Pipes(container_ends=None, shim_ends={})
     stdout_reader, stdout_writer = os.pipe()
     stderr_reader, stderr_writer = os.pipe()
+    shim_ends = {"stdout": stdout_reader, "stderr": stderr_reader}
     if spec.stdin:
-        stdin_reader, stdin_writer = os.pipe()
+        stdin_reader, shim_ends["stdin"] = os.pipe()
     else:
         stdin_reader = os.open(os.devnull, os.O_RDWR)
-        stdin_writer = None
-    return Pipes(
-        container_ends=(stdin_reader, stdout_writer, stderr_writer),
-        outputs={stdout_reader: "stdout", stderr_reader: "stderr"},
-        stdin=stdin_writer,
-    )
+    return Pipes(container_ends=(stdin_reader, stdout_writer, stderr_writer), shim_ends=shim_ends)

@@ -19,19 +19,32 @@ SECOND_NS = 10**9
 CLOCK_TICK_NS_MAX = 10**7
 """The resolution of the coarsest clock, which counts the jiffies of a 100 Hz kernel."""
 
+LogState = tuple[dict[str, bytes], int]
+"""What a log has in memory: each stream's unfinished line, and the next unused timestamp in ns."""
+NEW_LOG: LogState = ({"stdout": b"", "stderr": b""}, 0)
+
 
 class Log:
     """Writes `path`, and rotates it at `bytes_max`: `path.1` is the newest rotated file."""
 
-    def __init__(self, path: str, bytes_max: int, files_max: int, link: str = "") -> None:
-        """`link` is kept as a hard link to the current file, for log collectors."""
+    def __init__(
+        self, path: str, bytes_max: int, files_max: int, link: str = "", state: LogState = NEW_LOG
+    ) -> None:
+        """`link` is kept as a hard link to the current file, for log collectors.
+
+        `state` continues the work of an earlier `Log` of the same file.
+        """
         self.path = path
         self.link = link
         self._bytes_max = bytes_max
         self._files_max = files_max
-        self._unfinished_lines = {"stdout": b"", "stderr": b""}
-        self._next_timestamp_ns = 0
+        unfinished_lines, self._next_timestamp_ns = state
+        self._unfinished_lines = dict(unfinished_lines)
         self._open_file()
+
+    @property
+    def state(self) -> LogState:
+        return self._unfinished_lines, self._next_timestamp_ns
 
     def feed(self, stream: str, data: bytes) -> None:
         """Log the lines that `data` completes, and buffer the rest."""
@@ -107,6 +120,8 @@ class Log:
             return
         with suppress(OSError):  # a container may have removed the directory
             if os.path.lexists(self.link):
+                if os.path.samestat(os.lstat(self.link), os.stat(self.path)):
+                    return  # a collector would take a new link for a new file
                 os.unlink(self.link)
             os.link(self.path, self.link)
 

@@ -4,8 +4,9 @@ The fork server is a long-lived process that forks a child for each request, suc
 starts and watches a container.
 
 For each request, the client passes a new socket over the server's standard input. On that socket it
-sends a length, with any descriptors, and then so many bytes of JSON. The JSON has a verb, a
-directory, and the verb's own fields. The response is text, up to the end of the socket.
+sends a length, with any descriptors, and then so many bytes with a dictionary: a verb, a directory,
+and the verb's own fields. The response is text, up to the end of the socket. The dictionary is in
+the format of `marshal`, because parsing JSON would cost each shim a tenth more memory.
 
 The constants from SERVE to ASSEMBLE are the verbs. Each process shows its verb and directory in its
 command line. After an upgrade, a later release finds running processes by them.
@@ -32,4 +33,4 @@ ASSEMBLE = "assemble"
 
 OK = "ok"
 LENGTH = struct.Struct(">I")
-"""The length that precedes a request's JSON."""
+"""The length that precedes a request's dictionary."""

@@ -4,13 +4,13 @@ Most forks become a shim: the process that starts a container or a command in it
 
 The client is the container engine. For each request, it passes a new socket over the *control
 socket*, which is the server's standard input. The server forks, and the fork reads the request from
-the new socket: a length, and then JSON with a verb, a directory and the verb's own fields.
+the new socket: a length, and then a verb, a directory and the verb's own fields.
 The server exits with its client; its forks do not.
 """
 
 import ctypes
 import gc
-import json
+import marshal
 import os
 import signal
 import socket
@@ -113,7 +113,7 @@ def read_request(client: socket.socket) -> tuple[dict[str, Any], list[int]]:
     head, descriptors = receive(client, LENGTH.size, descriptors_max=len(STANDARD_STREAMS))
     head += _read_exactly(client, LENGTH.size - len(head))
     (size,) = LENGTH.unpack(head)
-    return json.loads(_read_exactly(client, size)), descriptors
+    return marshal.loads(_read_exactly(client, size)), descriptors
 
 
 def _read_exactly(client: socket.socket, size: int) -> bytes:

@@ -29,9 +29,9 @@ def join(spec: Spec, container_pid: int | None) -> None:
         set_oom_score(spec.oom_score)
 
 
-def set_oom_score(score: int) -> None:
+def set_oom_score(score: int, pid: int | str = "self") -> None:
     """Set oom_score_adj. Without CAP_SYS_RESOURCE it cannot be lowered, and stays as it is."""
-    with suppress(PermissionError), open("/proc/self/oom_score_adj", "w") as file:
+    with suppress(PermissionError), open(f"/proc/{pid}/oom_score_adj", "w") as file:
         file.write(str(score))
 
 

@@ -41,7 +41,14 @@ def attached(tmp_path, monkeypatch):
         exit_fd = exit_descriptor(process.pid)
         log = Log(str(tmp_path / "log"), bytes_max=1 << 30, files_max=2)
         listener = console.listen(str(tmp_path))
-        shim = console.Console(log, pipes.outputs, pipes.stdin, listener, spec, terminal=None)
+        shim = console.Console(
+            log=log,
+            outputs={pipes.shim_ends[name]: name for name in ("stdout", "stderr")},
+            stdin=pipes.shim_ends["stdin"],
+            listener=listener,
+            terminal=None,
+            is_stdin_once=True,
+        )
         copying = asyncio.create_task(asyncio.to_thread(shim.run, exit_fd, kill_remaining))
         session = await attach(tmp_path, stdin=True)
         with process, log.file:

@@ -1,13 +1,14 @@
 """The fork server's request framing."""
 
+import marshal
 import socket
 
 import pytest
 
 from pybernetes.engine.shim.server import LENGTH, read_request
 
-TEXT = b'{"verb": "pause"}'
-REQUEST = LENGTH.pack(len(TEXT)) + TEXT
+CONTENT = marshal.dumps({"verb": "pause"})
+REQUEST = LENGTH.pack(len(CONTENT)) + CONTENT
 
 
 def read(data: bytes) -> object:
