@@ -114,7 +114,7 @@ def without(fields: frozenset[str]) -> Scheme:
 
     A field is named like `core.v1.PodSpec.resources`.
     """
-    return Scheme(Types((PROTOS / "kube.fds").read_bytes(), fields)) if fields else load()
+    return Scheme(load().types.without(fields)) if fields else load()
 
 
 def _resource_type(type_: Type) -> ResourceType:

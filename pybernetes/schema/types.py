@@ -7,6 +7,7 @@ Go tags and markers, such as defaults and merge keys.
 """
 
 import enum
+import copy
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal, Protocol
@@ -251,12 +252,10 @@ _KIND_COMMENT: Final = "Kind of the object, such as Pod. Immutable."
 class Types:
     """Every message of a descriptor set by name; iterating yields them in the files' order."""
 
-    def __init__(self, descriptor_set: bytes, omitted: frozenset[str] = frozenset()) -> None:
-        """Parse a serialized FileDescriptorSet that includes its imports.
-
-        `omitted` are fields to leave out, such as `core.v1.PodSpec.resources`.
-        """
-        self.omitted = omitted
+    def __init__(self, descriptor_set: bytes) -> None:
+        """Parse a serialized FileDescriptorSet that includes its imports."""
+        self.omitted: frozenset[str] = frozenset()
+        """The fields that are left out, such as `core.v1.PodSpec.resources`."""
         # The set is parsed twice: our options are readable only with a pool that defines them.
         file_set = descriptor_pb2.FileDescriptorSet.FromString(descriptor_set)
         pool = descriptor_pool.DescriptorPool()
@@ -272,12 +271,24 @@ class Types:
         self.message_rules_option: Any = pool.FindExtensionByName("kube.m")
         self.field_rules_option: Any = pool.FindExtensionByName("kube.f")
         self._comments: dict[str, dict[tuple[int, ...], str]] = {}
-        self._types: dict[str, Type] = {}
-        for file in set_class.FromString(descriptor_set).file:
-            if file.package.startswith(PACKAGE):
-                for index in range(len(file.message_type)):
-                    type_ = Type(self, file, index)
-                    self._types[type_.name] = type_
+        files = set_class.FromString(descriptor_set).file
+        self._files = [file for file in files if file.package.startswith(PACKAGE)]
+        self._types = self._create_types()
+
+    def without(self, omitted: frozenset[str]) -> "Types":
+        """Return the same messages without these fields. Both share the parsed descriptors."""
+        reduced = copy.copy(self)
+        reduced.omitted = omitted
+        reduced._types = reduced._create_types()
+        return reduced
+
+    def _create_types(self) -> dict[str, Type]:
+        types = {}
+        for file in self._files:
+            for index in range(len(file.message_type)):
+                type_ = Type(self, file, index)
+                types[type_.name] = type_
+        return types
 
     def __getitem__(self, name: str) -> Type:
         return self._types[name]
