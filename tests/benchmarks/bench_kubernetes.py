@@ -7,6 +7,7 @@ import argparse
 import json
 import sys
 import time
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -56,7 +57,28 @@ def run_pod(machine: Machine, name: str) -> None:
     machine.kubectl("wait", f"pod/{name}", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s")
 
 
-def measure(*, is_peer: bool, transport: str = "") -> list[float]:
+def pages_by_program(machine: Machine) -> dict[str, set[int]]:
+    """Return the physical pages of the machine's processes, by their short names."""
+    pages = defaultdict(set)
+    for pid in machine.pids():
+        process = machine.path(f"/proc/{pid}")
+        program = (process / "comm").read_text().strip()
+        pages[program] |= resident_pages(process)
+    return pages
+
+
+def print_shares(pages: dict[str, set[int]]) -> None:
+    """Print the memory that only one program uses, and the rest."""
+    user_counts: Counter[int] = Counter()
+    for program_pages in pages.values():
+        user_counts.update(program_pages)
+    shared = {page for page, count in user_counts.items() if count > 1}
+    for program, program_pages in pages.items():
+        print(f"{len(program_pages - shared) * PAGE_BYTES / MIB:6.1f} MiB  {program}")
+    print(f"{len(shared) * PAGE_BYTES / MIB:6.1f} MiB  shared by several of these")
+
+
+def measure(*, is_peer: bool, transport: str = "", by_process: bool = False) -> list[float]:
     """Return the values of UNITS on a new machine."""
     values: list[float] = []
     with new_lab() as lab:
@@ -79,8 +101,11 @@ def measure(*, is_peer: bool, transport: str = "") -> list[float]:
         time.sleep(REST_S)
         pods = json.loads(local_request(machine, "GET", "/api/v1/pods")[1])["items"]
         assert [each["status"]["phase"] for each in pods] == ["Running"] * (1 + SINGLES + REPLICAS)
-        pages = set().union(*(resident_pages(machine.path(f"/proc/{x}")) for x in machine.pids()))
-        return [*values, len(pages) * PAGE_BYTES / MIB]
+        pages = pages_by_program(machine)
+        if by_process:
+            print_shares(pages)
+        all_pages = set().union(*pages.values())
+        return [*values, len(all_pages) * PAGE_BYTES / MIB]
 
 
 def compare_transports(rounds: int) -> None:
@@ -99,7 +124,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--transports", action="store_true", help="compare grpcio with h2 instead")
+    parser.add_argument("--by-process", action="store_true", help="only show where our memory goes")
     arguments = parser.parse_args()
+    if arguments.by_process:
+        measure(is_peer=False, by_process=True)
+        return
     rounds = arguments.rounds
     if arguments.transports:
         compare_transports(rounds)
