@@ -16,6 +16,7 @@ from pybernetes.engine.shim.protocol import RUN
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig
 from tests.support import interpreter
 from tests.support.runtime_bench import Bench, running
+from tests.support.waiting import until
 
 STARTS = 50
 COMMANDS = 50
@@ -58,8 +59,10 @@ async def duration_ms(work: Coroutine[Any, Any, object]) -> float:
 
 
 def shim_private_mib(bench: Bench) -> float:
-    """Return the private memory of one shim."""
-    pid, _ = next(shims(bench.node.data_dir.absolute() / "pods", RUN))
+    """Return the private memory of the only shim, once its logger has exited."""
+    pods = bench.node.data_dir.absolute() / "pods"
+    until(lambda: len(list(shims(pods, RUN))), 1)
+    pid, _ = next(shims(pods, RUN))
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     return sum(int(line.split()[1]) for line in lines if line.startswith("Private_")) / 1024
 
