@@ -115,8 +115,8 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthUserGetRequest, context: Context
     ) -> pb.AuthUserGetResponse:
         """List a user's roles; allowed for root and for that user."""
-        auth = self._tokens.auth
         user_name = await self._caller_name(context)
+        auth = self._tokens.auth  # only now: a snapshot may replace it during the read barrier
         if user_name != request.name:
             auth.check_admin(user_name)
         roles = auth.user(request.name).roles
@@ -174,8 +174,8 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthRoleGetRequest, context: Context
     ) -> pb.AuthRoleGetResponse:
         """List a role's permissions; allowed for root and for users with that role."""
-        auth = self._tokens.auth
         user_name = await self._caller_name(context)
+        auth = self._tokens.auth  # only now: a snapshot may replace it during the read barrier
         if auth.is_enabled:
             has_role = user_name and request.role in auth.user(user_name).roles
             if not has_role:
