@@ -87,11 +87,15 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
             ):
                 return pod
         simulation.undo(checkpoint)
-    # They all fit. Place them for good, to learn which nodes receive them.
+    # Place them for good, to learn which nodes receive them. Without its rivals, a pod may get
+    # another node than above, and thereby leave none that the next pod's spread constraints allow.
     for similar_pods in pod_groups:
         candidate_nodes = list(targets)
         for pod in similar_pods:
-            drain.receivers.add(simulation.place_and_prune(pod, candidate_nodes) or "")
+            receiver = simulation.place_and_prune(pod, candidate_nodes)
+            if receiver is None:
+                return pod
+            drain.receivers.add(receiver)
     return drain
 
 

@@ -17,7 +17,7 @@ from pybernetes.contracts.node_autoscaling import (
     TO_BE_DELETED,
 )
 from pybernetes.contracts.node_groups import NodeGroup
-from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
+from pybernetes.services.scheduler.core.autoscaling import drain, scale_down, scale_up
 from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
 from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
 from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
@@ -309,3 +309,41 @@ def test_a_drain_that_is_given_up_is_not_repeated_until_the_workloads_change() -
     nodes = [node(1), node(2, None, **{SCALE_DOWN_FAILED: result.workloads_checksum})]
     assert World(nodes, returned).down().taint == []
     assert names(World(nodes, returned, pod("b", "1m", 1)).down().taint) == ["n-2"]
+
+
+def test_a_node_stays_if_the_last_placement_of_its_pods_leaves_one_without_room() -> None:
+    def spread(app: str, key: str, skew: int) -> dict[str, Any]:
+        return {
+            "labelSelector": {"matchLabels": {"app": app}},
+            "topologyKey": key,
+            "maxSkew": skew,
+            "whenUnsatisfiable": "DoNotSchedule",
+        }
+
+    def replicas(app: str, cpu: str, on: Sequence[int], *constraints: object) -> list[Pod]:
+        spec: Any = {"topologySpreadConstraints": constraints}
+        meta = {"labels": {"app": app}}
+        return [
+            pod(f"{app}-{index}", cpu, number, owner=app, meta=meta, **spec)
+            for index, number in enumerate(on)
+        ]
+
+    # n-1, n-3 and n-5 are in zone a, and n-2 is in zone b. n-4 is alone in its zone, so the zone
+    # constraints hold its pods until it is gone.
+    drained = node(4)
+    metadata = msgspec.structs.replace(drained.metadata, labels={HOSTNAME: "n-4", "zone": "c"})
+    nodes = [*map(node, (1, 2, 3, 5)), msgspec.structs.replace(drained, metadata=metadata)]
+    web_constraints = spread("web", "zone", 1), spread("web", HOSTNAME, 2)
+    world = World(
+        nodes,
+        *replicas("web", "100m", (1, 2, 2, 4, 4, 5), *web_constraints),
+        *replicas("rival", "300m", (2, 3, 4), spread("rival", "zone", 1)),
+        *replicas("filler", "700m", (1, 5)),
+    )
+    info = world.cluster.node("n-4")
+    assert info is not None
+    # If the first web pod goes to n-3, the second fits on n-2. If it goes to n-1, which is tried
+    # first but has no room beside the rival, the second fits nowhere.
+    result = drain.predict(world.simulation, info, ["n-2", "n-3", "n-5", "n-1"])
+    assert isinstance(result, PodInfo)
+    assert result.uid == "web-4"
