@@ -11,6 +11,7 @@ is kept with its containers, to preserve their logs and exit codes.
 import asyncio
 import socket
 from dataclasses import replace
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from pybernetes.linux.netlink import Netlink
@@ -144,15 +145,15 @@ class CriSandboxes:
             return
         if self.uses_bridge:
             with network_namespace(await self._pid(sandbox_id), sandbox_id) as namespace:
-                await in_thread(
-                    bridges.join_namespace,
-                    namespace,
-                    address,
-                    gateway=self._config.node_ip,
+                attachment = bridges.Attachment(
+                    namespace_path=namespace,
+                    pod_address=address,
+                    gateway=IPv4Address(self._config.node_ip),
                     bridge=self._config.bridge,
                     interface=bridges.interface_of(pod.uid),
                     machine_ip=self._config.external_ip,
                 )
+                await in_thread(bridges.join_namespace, attachment)
             return
         # Another CNI plugin has chosen the pod's address, which replaces the agent's choice.
         ip = (await self._status(sandbox_id)).status.network.ip

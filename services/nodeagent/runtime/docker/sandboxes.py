@@ -9,6 +9,7 @@ import socket
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
+from ipaddress import IPv4Address
 from typing import Any
 
 from pybernetes.linux.pids import read_proc_file
@@ -82,15 +83,15 @@ class DockerSandboxes:
         if pod.host_network:
             return
         with network_namespace(await self._pid(container_id), container_id) as namespace:
-            await in_thread(
-                network.join_namespace,
-                namespace,
-                network.with_prefix_of(pod.ip, self._config.cluster_cidr),
-                gateway=self._config.node_ip,
+            attachment = network.Attachment(
+                namespace_path=namespace,
+                pod_address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
+                gateway=IPv4Address(self._config.node_ip),
                 bridge=self._config.bridge,
                 interface=network.interface_of(pod.uid),
                 machine_ip=self._config.external_ip,
             )
+            await in_thread(network.join_namespace, attachment)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's sandbox; its other containers are kept."""

@@ -42,7 +42,7 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 """The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
 
-class _Attachment(NamedTuple):
+class Attachment(NamedTuple):
     """How one pod is attached to the bridge."""
 
     namespace_path: Path
@@ -51,7 +51,7 @@ class _Attachment(NamedTuple):
     bridge: str
     interface: str
     """The end of the veth pair that is on the bridge; the pod's end is eth0."""
-    machine_ip: str
+    machine_ip: str = ""
     """The host's address in a multi-machine cluster; otherwise empty."""
 
 
@@ -118,48 +118,18 @@ def remove_bridge(name: str, node_address: IPv4Interface) -> None:
             _remove_forwarding(name)
 
 
-def create_namespace(
-    path: Path,
-    pod_address: IPv4Interface,
-    gateway: str,
-    bridge: str,
-    interface: str,
-    machine_ip: str = "",
-) -> None:
-    """Create a network namespace, bind-mounted at `path` and attached to the bridge."""
-    path.touch()
-    attachment = _Attachment(
-        namespace_path=path,
-        pod_address=pod_address,
-        gateway=IPv4Address(gateway),
-        bridge=bridge,
-        interface=interface,
-        machine_ip=machine_ip,
-    )
+def create_namespace(attachment: Attachment) -> None:
+    """Create a network namespace that is attached to the bridge, and bind-mount it."""
+    attachment.namespace_path.touch()
     in_own_thread(_create, attachment)
 
 
-def join_namespace(
-    path: Path,
-    pod_address: IPv4Interface,
-    gateway: str,
-    bridge: str,
-    interface: str,
-    machine_ip: str = "",
-) -> None:
-    """Attach an existing network namespace to the bridge through `interface`.
+def join_namespace(attachment: Attachment) -> None:
+    """Attach an existing network namespace to the bridge.
 
     The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
-    leave_namespace(interface)
-    attachment = _Attachment(
-        namespace_path=path,
-        pod_address=pod_address,
-        gateway=IPv4Address(gateway),
-        bridge=bridge,
-        interface=interface,
-        machine_ip=machine_ip,
-    )
+    leave_namespace(attachment.interface)
     in_own_thread(_join, attachment)
 
 
@@ -212,7 +182,7 @@ def remove_namespace(path: Path, interface: str) -> None:
     path.unlink(missing_ok=True)
 
 
-def _create(attachment: _Attachment) -> None:
+def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
@@ -247,14 +217,14 @@ def _unshare(path: Path, kind: int, name: str) -> None:
     mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS.BIND)
 
 
-def _join(attachment: _Attachment) -> None:
+def _join(attachment: Attachment) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         namespaces.enter(attachment.namespace_path)
         _connect(outside, attachment)
 
 
-def _connect(outside: Netlink, attachment: _Attachment) -> None:
+def _connect(outside: Netlink, attachment: Attachment) -> None:
     """Attach this thread's namespace to the bridge; `outside` is in the bridge's namespace.
 
     Packets to other machines may be wrapped in VXLAN, and must still fit the underlay: the network

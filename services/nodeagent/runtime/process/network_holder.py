@@ -15,7 +15,7 @@ import socket
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from ipaddress import IPv4Interface, IPv4Network
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -118,8 +118,14 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
             network.remove_namespace(Path(path), interface)  # clear any earlier attempt
-            pod = IPv4Interface(address)
-            network.create_namespace(Path(path), pod, request["gateway"], bridge, interface)
+            attachment = network.Attachment(
+                namespace_path=Path(path),
+                pod_address=IPv4Interface(address),
+                gateway=IPv4Address(request["gateway"]),
+                bridge=bridge,
+                interface=interface,
+            )
+            network.create_namespace(attachment)
         case {"verb": "remove_pod", "path": path, "interface": interface}:
             network.remove_namespace(Path(path), interface)
         case _:  # an unknown verb comes from a newer release than this process runs

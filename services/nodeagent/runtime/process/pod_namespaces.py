@@ -9,6 +9,7 @@ What a pod gets depends on the node:
 """
 
 import asyncio
+from ipaddress import IPv4Address
 
 from pybernetes.engine import spec as engine_spec
 from pybernetes.engine.client import Engine
@@ -84,16 +85,16 @@ class PodNamespaces:
             # If the pod has a user namespace, `make_users` has already created its network
             # namespace, which only needs to be connected.
             connect = network.create_namespace if pod.host_users else network.join_namespace
+            attachment = network.Attachment(
+                namespace_path=files.netns,
+                pod_address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
+                gateway=IPv4Address(self._config.node_ip),
+                bridge=self._config.bridge,
+                interface=interface,
+                machine_ip=self._config.external_ip,
+            )
             async with self._network_lock:
-                await in_thread(
-                    connect,
-                    files.netns,
-                    network.with_prefix_of(pod.ip, self._config.cluster_cidr),
-                    gateway=self._config.node_ip,
-                    bridge=self._config.bridge,
-                    interface=interface,
-                    machine_ip=self._config.external_ip,
-                )
+                await in_thread(connect, attachment)
             if not pod.host_users:
                 await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
             record["netns"] = str(files.netns)

@@ -35,8 +35,14 @@ def pods(tmp_path: Path) -> Iterator[list[Path]]:
 
 
 def make(path: Path, address: str) -> None:
-    pod = IPv4Interface(f"{address}/16")
-    network.create_namespace(path, pod, str(NODE.ip), BRIDGE, path.name)
+    attachment = network.Attachment(
+        namespace_path=path,
+        pod_address=IPv4Interface(f"{address}/16"),
+        gateway=NODE.ip,
+        bridge=BRIDGE,
+        interface=path.name,
+    )
+    network.create_namespace(attachment)
 
 
 def mac() -> bytes:
