@@ -99,12 +99,29 @@ IFINFOMSG: Final = struct.Struct("=BxHiII")
 IFADDRMSG: Final = struct.Struct("=BBBBI")
 """Family, prefix, flags, scope, index."""
 RTMSG: Final = struct.Struct("=BBBBBBBBI")
-"""Family, prefixes of destination and source, TOS, table, protocol, scope, type, flags."""
+"""The fields of a `RouteHeader`."""
 RTATTR: Final = struct.Struct("=HH")
 """The length and type of an attribute."""
 ALIGNMENT: Final = 4
 RESPONSE_BYTES_MAX: Final = 1 << 16
 """Receive buffer size; the kernel sends at most half of this at once."""
+
+
+class RouteHeader(NamedTuple):
+    """The fields of an RTMSG. By default: an IPv4 unicast route for any source and TOS."""
+
+    family: int = socket.AF_INET
+    prefix_bits: int = 0
+    source_prefix_bits: int = 0
+    tos: int = 0
+    table: int = RT_TABLE_MAIN
+    protocol: int = 0
+    scope: int = RT_SCOPE_UNIVERSE
+    route_type: int = RTN_UNICAST
+    flags: int = 0
+
+    def pack(self) -> bytes:
+        return RTMSG.pack(*self)
 
 
 class NextHop(NamedTuple):
@@ -268,19 +285,18 @@ class Netlink:
 
     def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
         """Add a default route through a gateway. Raises FileExistsError."""
-        body = _route_header(prefix_bits=0, protocol=RTPROT_STATIC) + _mtu_attribute(mtu_bytes)
+        body = RouteHeader(protocol=RTPROT_STATIC).pack() + _mtu_attribute(mtu_bytes)
         self.change(RTM_NEWROUTE, CREATE_EXCLUSIVE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
         """Lower the MTU of the route to a link's own network, but not that of the link."""
-        body = _route_header(network.prefixlen, protocol=RTPROT_KERNEL, scope=RT_SCOPE_LINK)
-        body += attribute(RTA_DST, network.network_address.packed) + _mtu_attribute(mtu_bytes)
+        header = RouteHeader(protocol=RTPROT_KERNEL, scope=RT_SCOPE_LINK)
+        body = _route_to(network, header) + _mtu_attribute(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
     def add_link_route(self, index: int, network: IPv4Network) -> None:
         """Route a network to a link that has no address in it. Idempotent."""
-        body = _route_header(network.prefixlen, protocol=RTPROT_STATIC, scope=RT_SCOPE_LINK)
-        body += attribute(RTA_DST, network.network_address.packed)
+        body = _route_to(network, RouteHeader(protocol=RTPROT_STATIC, scope=RT_SCOPE_LINK))
         flags = NLM_F_CREATE | NLM_F_REPLACE
         self.change(RTM_NEWROUTE, flags, body + number_attribute(RTA_OIF, index))
 
@@ -363,14 +379,13 @@ class Netlink:
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
         assert loopback is not None, "every network has a loopback interface"
-        body = _route_header(
-            network.prefixlen,
+        header = RouteHeader(
             protocol=RTPROT_OURS if owner else RTPROT_STATIC,
             table=RT_TABLE_LOCAL,
             scope=RT_SCOPE_HOST,
             route_type=RTN_LOCAL,
         )
-        body += attribute(RTA_DST, network.network_address.packed)
+        body = _route_to(network, header)
         return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
     def change(self, message_type: int, flags: int, body: bytes) -> None:
@@ -453,28 +468,20 @@ def _table_for(owner: int) -> int:
     return RT_TABLE_LOCAL if owner else RT_TABLE_MAIN
 
 
-def _route_header(
-    prefix_bits: int,
-    *,
-    protocol: int,
-    table: int = RT_TABLE_MAIN,
-    scope: int = RT_SCOPE_UNIVERSE,
-    route_type: int = RTN_UNICAST,
-    flags: int = 0,
-) -> bytes:
-    """Return the RTMSG of an IPv4 route for any source and TOS."""
-    return RTMSG.pack(socket.AF_INET, prefix_bits, 0, 0, table, protocol, scope, route_type, flags)
-
-
 def _query_header(family: int, prefix_bits: int = 0) -> bytes:
     """Return the RTMSG of a query, in which all other fields are zero."""
-    return RTMSG.pack(family, prefix_bits, 0, 0, 0, 0, 0, 0, 0)
+    return RouteHeader(family=family, prefix_bits=prefix_bits, table=0, route_type=0).pack()
+
+
+def _route_to(network: IPv4Network, header: RouteHeader) -> bytes:
+    """Return a route's header and its destination."""
+    packed_header = header._replace(prefix_bits=network.prefixlen).pack()
+    return packed_header + attribute(RTA_DST, network.network_address.packed)
 
 
 def _route_body(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
-    table = _table_for(owner)
-    body = _route_header(network.prefixlen, protocol=RTPROT_OURS, table=table, flags=flags)
-    body += attribute(RTA_DST, network.network_address.packed)
+    header = RouteHeader(protocol=RTPROT_OURS, table=_table_for(owner), flags=flags)
+    body = _route_to(network, header)
     return body + number_attribute(RTA_PRIORITY, owner)
 
 

@@ -26,6 +26,7 @@ from pybernetes.linux.netlink import (
     RTA_TABLE,
     RTMSG,
     Netlink,
+    RouteHeader,
     attribute,
     attributes_in,
     number_attribute,
@@ -65,8 +66,8 @@ def list_rules(kernel: Netlink) -> list[Mapping[int, bytes]]:
 
 def rule_header(destination_bits: int, table: int = 0) -> bytes:
     """Return the header of a rule that sends a destination prefix to a routing table."""
-    # Family, destination and source prefix lengths, TOS, table, two reserved bytes, action, flags.
-    return RTMSG.pack(socket.AF_INET, destination_bits, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0)
+    # A rule's header has the layout of a route's, with the action in place of the route's type.
+    return RouteHeader(prefix_bits=destination_bits, table=table, route_type=FR_ACT_TO_TBL).pack()
 
 
 class PortRules:
@@ -142,19 +143,14 @@ class PortRules:
 
     def _encode_route(self, kernel: Netlink) -> bytes:
         """Encode the table's only route, which delivers every packet locally."""
-        header = RTMSG.pack(
-            socket.AF_INET,
-            0,  # destination prefix length
-            0,  # source prefix length
-            0,  # TOS
-            0,  # table: our ID does not fit this byte, and follows as an attribute
-            netlink.RTPROT_OURS,
-            netlink.RT_SCOPE_HOST,
-            netlink.RTN_LOCAL,
-            0,  # flags
+        header = RouteHeader(
+            table=0,  # our ID does not fit this byte, and follows as an attribute
+            protocol=netlink.RTPROT_OURS,
+            scope=netlink.RT_SCOPE_HOST,
+            route_type=netlink.RTN_LOCAL,
         )
         return (
-            header
+            header.pack()
             + number_attribute(netlink.RTA_OIF, kernel.index("lo") or 0)
             + number_attribute(RTA_TABLE, self._table_id)
             + attribute(RTA_PREFSRC, self._service_cidr[1].packed)
