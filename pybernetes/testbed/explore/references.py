@@ -119,8 +119,9 @@ class Baseline:
     def pause_s(self, step: int | None = None) -> float:
         """Return a time that outlasts every pause of a step, or of all steps; 0 without any."""
         steps = [*self._pauses] if step is None else [step]
-        pauses = (pause for number in steps for run in self._pauses[number] for pause in run)
-        return max(pauses, default=0) * RETRY_MARGIN
+        runs = [run for number in steps for run in self._pauses[number]]
+        pauses_s = [pause_s for run in runs for pause_s in run]
+        return max(pauses_s, default=0) * RETRY_MARGIN
 
     @property
     def patience_s(self) -> float:

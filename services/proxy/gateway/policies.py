@@ -129,15 +129,18 @@ class HeldRequest:
         for target in targets:
             await self._resolve(target)
 
+        if not affinity:
+            return targets
+        target = targets[0]
+        if not target.service:
+            return targets
         # A new session gets its endpoint here, so that the cookie can name it.
-        if affinity and (target := targets[0]).service:
-            backend, _ = endpoints.pick(
-                target.service, target.protocol, origin.client_ip, monotonic(), tried=()
-            )
-            now_s = SystemClock().now().timestamp()
-            self._client.added_headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
-            return (replace(target, preferred=backend),)
-        return targets
+        backend, _ = endpoints.pick(
+            target.service, target.protocol, origin.client_ip, monotonic(), tried=()
+        )
+        now_s = SystemClock().now().timestamp()
+        self._client.added_headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
+        return (replace(target, preferred=backend),)
 
     async def _resolve(self, target: Target) -> None:
         if isinstance(target.service, ExternalRef):
