@@ -6,18 +6,14 @@ Service is replaced by its backends, since policies apply to pods. The verdicts 
 come from `explanation`, which uses the same code that enforces policies in the proxy.
 """
 
-import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Namespace, Node, Pod, Service, ServicePort
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.api.networking_v1 import NetworkPolicy
-from pybernetes.client.connect import connect
-from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import rootless
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
@@ -25,7 +21,7 @@ from pybernetes.contracts import policy_table
 from pybernetes.diagnosis.core import dns
 from pybernetes.diagnosis.core.inquiry import abbreviate
 from pybernetes.machinery import well_known
-from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
+from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.services.proxy.core.endpoints import Endpoints
 from pybernetes.services.proxy.core.nodes import Nodes
@@ -83,21 +79,6 @@ async def explain(client: ObjectsClient, spec: ClusterSpec | None, query: Query)
     it the target cannot be an IP.
     """
     return "\n".join(await _Explainer(client, spec).explain(query))
-
-
-def explain_with_kubeconfig(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:
-    """Connect as the user of a kubeconfig, and run `explain`. Blocks. Raises ClusterError."""
-
-    async def run() -> str:
-        async with connect(kubeconfig) as client:
-            return await explain(client, spec, query)
-
-    try:
-        return asyncio.run(run())
-    except ApiError as error:
-        raise ClusterError(error.message) from error
-    except KubeconfigError as error:
-        raise ClusterError(f"--kubeconfig: {error}") from error
 
 
 def _parse_address(text: str) -> str:

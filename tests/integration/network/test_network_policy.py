@@ -12,9 +12,11 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from pybernetes.cli.why.connection import Query, explain_with_kubeconfig
+from pybernetes.cli.why.connection import Query, explain
+from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import policy_table
+from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.operations import faults
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
@@ -111,10 +113,11 @@ class World:
             return sock.recv(999).decode()
 
     def why(self, client, to, port="", kubeconfig=None):
-        question = Query("default", client, to, "", port)
-        return explain_with_kubeconfig(
-            self.spec, kubeconfig or self.spec.kubeconfig, question
-        ).splitlines()
+        async def ask():
+            async with connect(kubeconfig or self.spec.kubeconfig) as api:
+                return await explain(api, self.spec, Query("default", client, to, "", port))
+
+        return asyncio.run(ask()).splitlines()
 
     def assert_guest_is_denied(self):
         assert [self.connects(each, "vault") for each in ("clerk", "guest")] == [True, False]
@@ -179,7 +182,6 @@ def test_why_command_names_the_deciding_policy(world):
         assert denial in world.why("guest", address, port)
     assert world.why("guest", world.ip["vault"], "53/udp")[0].endswith("port 53/UDP: denied")
     for to, port, error in (
-        ("svc/none", "", 'services "none" not found'),
         ("deploy/a", "", "must be svc/NAME, pod/NAME or an IPv4 address"),
         ("svc/vault", "81", "has no such port"),
         ("pod/clerk", "", "give a number with --port"),
@@ -187,6 +189,8 @@ def test_why_command_names_the_deciding_policy(world):
     ):
         with pytest.raises(ClusterError, match=error):
             world.why("guest", to, port)
+    with pytest.raises(NotFound, match='services "none" not found'):
+        world.why("guest", "svc/none")
 
 
 def test_why_command_respects_the_rbac_of_the_user(world, tmp_path):
@@ -200,7 +204,7 @@ def test_why_command_respects_the_rbac_of_the_user(world, tmp_path):
     lines = world.why("guest", "pod/vault", kubeconfig=kubeconfig)
     assert lines[0].endswith(": unknown")
     assert lines[2] == "  ingress: you may not list the NetworkPolicies of namespace default"
-    with pytest.raises(ClusterError, match="forbidden"):
+    with pytest.raises(Forbidden):
         world.why("guest", "svc/vault", kubeconfig=kubeconfig)
 
 
