@@ -7,9 +7,10 @@ Source: the ConvertToType of each type in cel-go.
 """
 
 import re
-from decimal import Decimal
-from math import isfinite, isnan
+from math import isfinite
 from typing import Any, Final
+
+from pybernetes.formats.go_floats import format_double
 
 from .errors import EvaluationError
 from .overloads import (
@@ -34,8 +35,6 @@ _INT_TEXT: Final = re.compile(r"[+-]?[0-9]{1,30}")
 _DOUBLE_TEXT: Final = re.compile(
     r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|inf|infinity|nan)", re.IGNORECASE
 )
-_PLAIN_DIGITS_MAX: Final = 6
-"""Longer numbers are written with an exponent, as Go's strconv does."""
 
 
 def _conversion_error(kind: str) -> EvaluationError:
@@ -90,21 +89,6 @@ def _bool_of_text(text: str) -> bool:
     if text in _TRUE or text in _FALSE:
         return text in _TRUE
     raise _conversion_error("bool")
-
-
-def format_double(number: float) -> str:
-    """Format a double with the shortest round-trip digits, like Go's `%g`."""
-    if isnan(number):
-        return "NaN"
-    if not isfinite(number):
-        return "+Inf" if number > 0 else "-Inf"
-    sign, digit_tuple, exponent = Decimal(repr(number)).normalize().as_tuple()
-    power = len(digit_tuple) - 1 + int(exponent)  # 1200.0 is 12e2, or 1.2e3, so its power is 3
-    if number == 0 or -4 <= power < _PLAIN_DIGITS_MAX:
-        return f"{Decimal(repr(number)):f}".removesuffix(".0")
-    digits = "".join(map(str, digit_tuple))
-    mantissa = f"{digits[0]}.{digits[1:]}".removesuffix(".")
-    return f"{'-' if sign else ''}{mantissa}e{power:+03}"
 
 
 def _text_of_bytes(value: bytes) -> str:

@@ -8,7 +8,8 @@ import math
 import re
 from typing import Any, Final
 
-from ..conversions import format_double
+from pybernetes.formats.go_floats import format_double
+
 from ..errors import EvaluationError
 from ..times import format_duration, format_timestamp
 from ..types import CelType

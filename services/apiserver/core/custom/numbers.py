@@ -6,6 +6,7 @@ Source: kube-openapi pkg/validation/validate/{validator,values}.go.
 import struct
 from typing import Any, Final, NamedTuple
 
+from pybernetes.formats.go_floats import format_double
 from pybernetes.machinery.resource import Json
 
 from . import formats
@@ -46,8 +47,7 @@ def _limit_errors(schema: Json, value: Any, path: str, key: str) -> list[NumberE
     errors = []
     if type_error := _type_error(schema, limit, f"{key.capitalize()} boundary", path):
         errors.append(NumberError(type_error, is_at_root=True))
-    elif value.__class__ is int:
-        limit = int(limit)
+    limit = _in_type_of(value, limit, has_type_error=bool(type_error))
     is_exclusive = schema.get(f"exclusive{key.capitalize()}")
     is_beyond = value > limit if key == "maximum" else value < limit
     if is_beyond or (is_exclusive and value == limit):
@@ -64,12 +64,11 @@ def _multiple_of_errors(schema: Json, value: Any, path: str) -> list[NumberError
     errors = []
     if type_error := _type_error(schema, factor, "MultipleOf", path):
         errors.append(NumberError(type_error, is_at_root=True))
-    elif value.__class__ is int:
-        factor = int(factor)
+    factor = _in_type_of(value, factor, has_type_error=bool(type_error))
     if factor <= 0:
         detail = f"factor MultipleOf declared for {path} must be positive: {format_number(factor)}"
         return [*errors, NumberError(detail)]
-    if factor.__class__ is int and value.__class__ is int:
+    if factor.__class__ is int:
         is_multiple = value % factor == 0
     else:
         # Inverting a small factor first avoids some rounding errors: 0.3 / 0.1 is not exactly 3.
@@ -109,8 +108,16 @@ def _fits_float32(value: Any) -> bool:
     return True
 
 
-def format_number(value: Any) -> str:
-    """Format a number as Go prints it: 5.0 as "5", and 5000000.0 as "5e+06"."""
-    if value.__class__ is float and value.is_integer() and abs(value) < 1e21:
-        return str(int(value)) if abs(value) < 1e6 else f"{value:g}"
-    return str(value)
+def _in_type_of(value: Any, constraint: Any, *, has_type_error: bool) -> int | float:
+    """Return a constraint in the type in which Kubernetes compares it with a value, and quotes it.
+
+    Differs: a constraint beyond 64 bits overflows in Kubernetes, and keeps its value here.
+    """
+    if value.__class__ is int and not has_type_error:
+        return int(constraint)
+    return float(constraint)
+
+
+def format_number(value: int | float) -> str:
+    """Format a number as Go's `%v` does: 5.0 as "5", and 5000000.0 as "5e+06"."""
+    return format_double(value) if isinstance(value, float) else str(value)

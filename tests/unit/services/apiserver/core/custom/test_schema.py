@@ -432,3 +432,23 @@ def test_value_is_pruned_and_defaulted(field, value, stored, unknown) -> None:
 def test_value_is_validated(field, value, expected) -> None:
     messages = "\n".join(message for _, message in causes(schema(a=field, b=SET), a=value))
     assert expected in messages if expected else messages == ""
+
+
+@pytest.mark.parametrize(
+    ("constraint", "value", "ending"),
+    [
+        ({"maximum": 1048576.0}, 2000000.5, "or equal to 1.048576e+06"),
+        ({"maximum": 1048576}, 2000000.5, "or equal to 1.048576e+06"),
+        ({"maximum": 1234567.5}, 2000000.5, "or equal to 1.2345675e+06"),
+        ({"maximum": 1048576.0}, 2000000, "or equal to 1048576"),
+        ({"minimum": 123456}, 1.5, "or equal to 123456"),
+        ({"minimum": 0.00001}, -1.5, "or equal to 1e-05"),
+        ({"multipleOf": 1048576}, 3.5, "a multiple of 1.048576e+06"),
+        ({"multipleOf": 1048576}, 3, "a multiple of 1048576"),
+    ],
+)
+def test_a_numeric_constraint_is_quoted_with_all_digits_in_the_type_of_the_value(
+    constraint: Json, value: float, ending: str
+) -> None:
+    ((_, message),) = causes(schema(a={"type": "number", **constraint}), a=value)
+    assert message.endswith(ending)
