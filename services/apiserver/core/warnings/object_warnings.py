@@ -92,8 +92,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
         return []
     new_spec = trees.dict_at(new, "spec")
     old_spec = trees.dict_at(old, "spec")
-    if rule is _crd_warnings:
-        return sorted(set(_crd_warnings(new)) - set(_crd_warnings(old)))  # only the new ones
+    if rule in (_crd_warnings, _service_account_warnings):
+        return sorted(set(rule(new)) - set(rule(old)))  # only the new ones
     if group_resource == ("apps", "daemonsets"):
         has_same_template = new_spec.get("template") == old_spec.get("template")
         if has_same_template:
@@ -452,7 +452,6 @@ _STATUS_ADDRESSES: Final = {
 _ONLY_ON_CREATE: Final = (
     ("", "resourcequotas"),
     ("", "pods"),
-    ("", "serviceaccounts"),
     ("networking.k8s.io", "ingresses"),
 )
 """Kinds that only get warnings on create."""

@@ -289,3 +289,14 @@ def test_unusual_addresses_in_a_status_get_warnings() -> None:
     assert object_warnings.of_status(resource(pod), pod) == [
         f"status.podIPs[0].ip: {NOT_CANONICAL}"
     ]
+
+
+def test_an_update_warns_of_mountable_secrets_only_if_it_adds_the_annotation() -> None:
+    key = "kubernetes.io/enforce-mountable-secrets"
+    plain = create("ServiceAccount")
+    added = update(plain, lambda new: new["metadata"].update(annotations={key: "true"}))
+    changed = update(added, lambda new: new["metadata"].update(annotations={key: "false"}))
+    (warning,) = object_warnings.of_write(resource(plain), added, plain)
+    assert warning.startswith(f"metadata.annotations[{key}]: deprecated")
+    assert object_warnings.of_write(resource(plain), changed, added) == []
+    assert object_warnings.of_write(resource(plain), plain, added) == []
