@@ -203,6 +203,10 @@ class Strategy:
         """Validate kind-specific constraints on the metadata and related fields."""
         return iter(())
 
+    def validate_updated_metadata(self, new: Json, old: Json, *, is_status: bool) -> Causes:
+        """Take the place of `validate_metadata` in an update; by default, not in a status write."""
+        return iter(()) if is_status else self.validate_metadata(new)
+
     def validate(self, obj: Json) -> Causes:
         """Validate an object, beyond its structure and metadata."""
         return iter(())

@@ -9,6 +9,7 @@ from .masks import is_stored_again
 
 _RESIZED = "only cpu and memory resources"
 _OTHER_RESOURCE = re.compile(r'"(example.com/a|hugepages-2Mi)"')
+_ANNOTATION_FIELD = re.compile(r"metadata\.annotations[.[](?P<prefix>[\w.]+)/")
 _TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
@@ -39,6 +40,9 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return True  # row "Order of errors": both delete the pod
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 422):
         return "metadata.annotations" in real["body"]["message"]  # the same row
+    is_pod_status = (kind.name, step.subresource) == ("Pod", "status")
+    if is_pod_status and _only_kubernetes_refuses_stored_annotations(step, ours, real):
+        return True  # row "Status writes"
     has_fractional_time = step.sets("emplate.*(Timestamp|Time)", r' ?"[^"]*\.5')
     if has_fractional_time and _sees_change(ours["body"], real["body"]):
         return True  # row "Empty values"
@@ -51,6 +55,21 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     return bool(is_default) and is_stored_again(
         *(_without_image_defaults(it["body"]) for it in (ours, real))
     )
+
+
+def _only_kubernetes_refuses_stored_annotations(step: Step, ours: Json, real: Json) -> bool:
+    """Whether all of Kubernetes' additional errors are about annotations that a step leaves."""
+
+    def fields(response: Json) -> set[str]:
+        causes = response["body"].get("details", {}).get("causes", ())
+        return {cause.get("field", "") for cause in causes}
+
+    def is_stored_annotation(field: str) -> bool:
+        annotation = _ANNOTATION_FIELD.match(field)
+        return annotation is not None and annotation["prefix"] not in str(step)
+
+    additional = fields(real) - fields(ours)
+    return bool(additional) and all(map(is_stored_annotation, additional))
 
 
 def _sees_change(ours: Json, real: Json) -> bool:

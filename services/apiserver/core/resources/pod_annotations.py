@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from pybernetes.machinery import well_known
+from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -57,12 +58,38 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
                 )
         except ValueError as error:
             yield checks.invalid(field, _TOLERATIONS_ANNOTATION, str(error))
-    cost = annotations.get(well_known.DELETION_COST, "0")
-    if not _DELETION_COST_FORM.fullmatch(cost) or not _COST_MIN <= int(cost) <= _COST_MAX:
-        yield checks.invalid(
-            f"{field}[{well_known.DELETION_COST}]", cost, "must be a 32bit integer"
-        )
+    if not _has_valid_deletion_cost(annotations):
+        key = well_known.DELETION_COST
+        yield checks.invalid(f"{field}[{key}]", annotations[key], "must be a 32bit integer")
     yield from _validate_profile_names(annotations, spec, field)
+
+
+def validate_updated_annotations(new: Json, old: Json, *, is_status: bool) -> Causes:
+    """Validate the annotations of an updated pod.
+
+    The old pod's may be invalid, because a Binding adds its annotations without these checks.
+
+    Differs: a status write may keep an invalid annotation, so that the pod's node can still report.
+    Kubernetes refuses such a write, unless the annotation is the deletion cost.
+    """
+    field = "metadata.annotations"
+    annotations = trees.annotations_of(new)
+    old_annotations = trees.annotations_of(old)
+    if is_status and annotations == old_annotations:
+        return
+    if not _has_valid_deletion_cost(old_annotations):  # Kubernetes: `AllowInvalidPodDeletionCost`
+        annotations = trees.without(annotations, well_known.DELETION_COST)
+    tolerated: set[Cause] = set()
+    if is_status:
+        tolerated.update(validate_annotations(old_annotations, trees.dict_at(old, "spec"), field))
+    for cause in validate_annotations(annotations, trees.dict_at(new, "spec"), field):
+        if cause not in tolerated:
+            yield cause
+
+
+def _has_valid_deletion_cost(annotations: Mapping[str, str]) -> bool:
+    cost = annotations.get(well_known.DELETION_COST, "0")
+    return bool(_DELETION_COST_FORM.fullmatch(cost)) and _COST_MIN <= int(cost) <= _COST_MAX
 
 
 def _validate_profile_names(annotations: Mapping[str, str], spec: Json, field: str) -> Causes:

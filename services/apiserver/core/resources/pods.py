@@ -28,6 +28,7 @@ from .pod_annotations import (
     app_armor_overrides,
     validate_annotations,
     validate_annotations_match_fields,
+    validate_updated_annotations,
 )
 from .pod_status import validate_pod_status
 from .pod_subresources import (
@@ -171,6 +172,12 @@ class Pods(Strategy):
         spec = trees.dict_at(obj, "spec")
         yield from validate_annotations(trees.annotations_of(obj), spec, "metadata.annotations")
         yield from validate_ephemeral_pvc_names(obj)
+
+    def validate_updated_metadata(self, new: Json, old: Json, *, is_status: bool) -> Causes:
+        """Validate the annotations, which a status write can change too."""
+        yield from validate_updated_annotations(new, old, is_status=is_status)
+        if not is_status:
+            yield from validate_ephemeral_pvc_names(new)
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.dict_at(obj, "spec")

@@ -85,7 +85,7 @@ def check_update(
         [
             *meta.validate_metadata(new, resource, strategy),
             *meta.validate_metadata_update(new, old, strategy),
-            *(() if is_status else strategy.validate_metadata(new)),
+            *strategy.validate_updated_metadata(new, old, is_status=is_status),
             *ordered_errors,
         ],
         new,
