@@ -23,17 +23,23 @@ _DUAL_STACK_FIELDS = {
 def default_ip_families(service: Json, old: Json, cluster_families: Sequence[str]) -> Causes:
     """Default a Service's IP families in place, and yield errors for what the cluster lacks.
 
-    `cluster_families` starts with the primary family. `old` is empty for a create. An update that
-    changes no family setting passes, even if the cluster's families have changed.
+    `cluster_families` starts with the primary family. `old` is empty for a create.
+
+    Differs: an update that changes no family setting passes, even if the cluster lacks one of the
+    Service's families. Kubernetes allows that only if the request names `PreferDualStack`.
     """
     spec = trees.ensure(service, "spec")
     old_spec = trees.dict_at(old, "spec")
     if type_of(service) == "ExternalName":
         return
-    if old and _family_settings(service) == _family_settings(old):
+    names_prefer_dual_stack = spec.get("ipFamilyPolicy") == "PreferDualStack"
+    if spec.get("ipFamilyPolicy") is None and "ipFamilyPolicy" in old_spec:
+        spec["ipFamilyPolicy"] = old_spec["ipFamilyPolicy"]
+    allows_any_family = _allows_any_family(service)
+    keeps_settings = bool(old) and _family_settings(service) == _family_settings(old)
+    # Kubernetes: `isMatchingPreferDualStackClusterIPFields`, which ignores the selector.
+    if keeps_settings and (names_prefer_dual_stack or allows_any_family == _allows_any_family(old)):
         return
-    # Such a Service gets no addresses from the cluster, so it is not bound to its families.
-    allows_any_family = is_headless(service) and not spec.get("selector")
     default_policy = "RequireDualStack" if allows_any_family else "SingleStack"
     policy = spec.setdefault("ipFamilyPolicy", default_policy)
     causes = list(validate_cluster_ips(spec))
@@ -55,13 +61,15 @@ def default_ip_families(service: Json, old: Json, cluster_families: Sequence[str
     spec["ipFamilies"] = families[:1] if policy == "SingleStack" else families
 
 
-def _family_settings(service: Json) -> tuple[object, ...]:
-    """Return all that decides a Service's IP families, to tell whether an update changes it."""
+def _allows_any_family(service: Json) -> bool:
+    """Whether a Service has no addresses of the cluster, and so is not bound to its families."""
+    return is_headless(service) and not trees.dict_at(service, "spec.selector")
+
+
+def _family_settings(service: Json) -> list[object]:
+    """Return the fields that decide a Service's IP families, apart from the selector."""
     spec = trees.dict_at(service, "spec")
-    values = map(spec.get, ("type", "ipFamilyPolicy", "clusterIP", *_DUAL_STACK_FIELDS))
-    prefers_dual_stack = spec.get("ipFamilyPolicy") == "PreferDualStack"
-    allows_any_family = is_headless(service) and not spec.get("selector")
-    return (*values, allows_any_family and not prefers_dual_stack)
+    return [spec.get(key) for key in ("type", "ipFamilyPolicy", "clusterIP", *_DUAL_STACK_FIELDS)]
 
 
 def _fit_to_policy(spec: Json, old_spec: Json) -> Causes:

@@ -153,9 +153,7 @@ class Services(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Clear the load balancer status, and default clusterIPs and the IP families."""
         obj["status"] = {"loadBalancer": {}}
-        spec = trees.ensure(obj, "spec")
-        if spec.get("clusterIP") and not spec.get("clusterIPs"):
-            spec["clusterIPs"] = [spec["clusterIP"]]
+        _default_cluster_ips(trees.ensure(obj, "spec"))
         _drop_unused_internal_policy(obj)
         _default_families_or_raise(obj, old={}, ctx=ctx)
 
@@ -170,8 +168,6 @@ class Services(Strategy):
             for key in ("clusterIP", "clusterIPs"):
                 if not spec.get(key):
                     keep(spec, old_spec, key)
-            if spec.get("ipFamilyPolicy") is None:
-                keep(spec, old_spec, "ipFamilyPolicy")
         _sync_cluster_ips(spec, old_spec)
         _drop_fields_of_old_type(new, old)
         _drop_unused_internal_policy(new)
@@ -239,11 +235,20 @@ def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
     if spec.get("clusterIP") == old_spec.get("clusterIP"):
         if not spec.get("clusterIPs"):
             keep(spec, old_spec, "clusterIPs")
+        # Differs: an update to ExternalName can store a new clusterIP without clusterIPs.
+        # Kubernetes adds them on reads, and so refuses further updates of that Service. Here they
+        # are added only once the type needs them.
+        if spec.get("type") != "ExternalName":
+            _default_cluster_ips(spec)
     elif trees.list_at(spec, "clusterIPs") == trees.list_at(old_spec, "clusterIPs"):
         # The client has changed only clusterIP, so clusterIPs follows it.
         spec.pop("clusterIPs", None)
-        if spec.get("clusterIP"):
-            spec["clusterIPs"] = [spec["clusterIP"]]
+        _default_cluster_ips(spec)
+
+
+def _default_cluster_ips(spec: Json) -> None:
+    if spec.get("clusterIP") and not spec.get("clusterIPs"):
+        spec["clusterIPs"] = [spec["clusterIP"]]
 
 
 def _default_families_or_raise(service: Json, old: Json, ctx: Context) -> None:

@@ -153,6 +153,28 @@ def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     ]
 
 
+def test_a_headless_service_with_a_missing_family_needs_its_policy_to_gain_a_selector() -> None:
+    old = service(clusterIP="None", selector=None, ipFamilyPolicy="PreferDualStack")
+    assert old["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
+    assert update_errors(old, set_spec(selector={"app": "web"})) == []
+    assert update_errors(old, set_spec(selector={"app": "web"}, ipFamilyPolicy=None)) == [
+        'spec.ipFamilies[1]: Invalid value: "IPv6": not configured on this cluster'
+    ]
+
+
+def test_an_update_that_keeps_the_family_settings_passes_although_a_family_is_missing() -> None:
+    old = service(clusterIP="None", ipFamilyPolicy="PreferDualStack")
+    old["spec"]["ipFamilies"] = ["IPv4", "IPv6"]
+    assert update(old, set_spec(ipFamilyPolicy=None))["spec"] == old["spec"]
+
+
+def test_a_cluster_ip_that_was_set_with_the_type_external_name_is_used_afterwards() -> None:
+    change = set_spec(type="ExternalName", externalName="a.b", clusterIP="10.0.0.2", clusterIPs=[])
+    external = update(service(clusterIP="10.0.0.1"), change)
+    assert update_errors(external, set_spec(externalName="a.c")) == []
+    assert update(external, set_spec(type="ClusterIP"))["spec"]["clusterIPs"] == ["10.0.0.2"]
+
+
 def test_an_update_keeps_node_ports_by_port_name() -> None:
     old = service(type="NodePort", ports=[{"name": "a", "port": 80, "nodePort": 30007}])
     ports = [{"name": "b", "port": 80}, {"name": "a", "port": 81}]
