@@ -77,6 +77,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if ORPHAN not in service.metadata.finalizers:
         # Delete the slices that an earlier Service of this name left behind. With the orphan
         # finalizer, slices lose their owner on purpose, and must stay.
+        # Differs: Kubernetes deletes them if it syncs the Service before the finalizer is gone.
         yield from (Delete(slice_) for slice_ in slices if not controls(service, slice_))
     # Record Events about Topology Aware Hints, if the Service has or just had that annotation.
     if hints.is_automatic(service) or observed.was_automatic:
