@@ -19,7 +19,7 @@ from tests.support.node_differential import compare as node
 from tests.support.requirements import CNI_PLUGINS, kube_program, remedy, unmet
 
 from . import cluster, histories
-from .compare import Comparison
+from .compare import Comparison, Outcome
 
 PARTS = ("api", "controllers", "node", "containers")
 CONCURRENCY = 60
@@ -37,8 +37,7 @@ async def run(
             is_equal, outcome = await comparison.check(history)
             if not is_equal and shrinks:
                 outcome = await comparison.shrink(outcome)
-        verdict = "DIFFERS" if not is_equal else "has a race" if outcome.differences else "equal"
-        lines = [f"seed {seed} ({theme}): {verdict}"]
+        lines = [f"seed {seed} ({theme}): {_verdict(is_equal, outcome)}"]
         lines += [f"    {step}" for step in outcome.history if not is_equal]
         lines += [f"  {field}: {values}" for field, values in outcome.differences.items()]
         report("\n".join(lines))
@@ -48,6 +47,14 @@ async def run(
     async with cluster.both(directory) as (ours, reference):
         comparison = Comparison(ours, reference, CONCURRENCY)
         return (await asyncio.gather(*map(check, seeds))).count(False)
+
+
+def _verdict(is_equal: bool, outcome: Outcome) -> str:
+    if not is_equal:
+        return "DIFFERS"
+    if outcome.listed:
+        return f'ends at the listed difference "{outcome.listed}"'
+    return "has a race" if outcome.differences else "equal"
 
 
 def _what_is_missing(part: str) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from .cluster import Cluster
 from .player import Player
-from .state import State, differences
+from .state import State, differences, listed_divergence
 from .steps import ELSEWHERE, HOME, Step
 
 POLL_S = 0.1
@@ -35,6 +35,8 @@ class Outcome:
     ours: State = field(default_factory=dict)
     differences: dict[str, str] = field(default_factory=dict)
     """Those after the last step."""
+    listed: str = ""
+    """The row of docs/differences.md that has ended the history, instead of `differences`."""
 
 
 class Comparison:
@@ -69,6 +71,17 @@ class Comparison:
         if is_race and slow.differences and patient != history:  # later steps are still untested
             return await self.check(patient)
         return is_race, first
+
+    async def check_once(self, history: History) -> tuple[bool, Outcome]:
+        """Like `check`, but no step races with a controller, and only our first result counts.
+
+        If that result differs, further plays only show what other results Kubernetes has.
+        """
+        first = await self.play(settled(history))
+        if not first.differences:
+            return True, first
+        again = await asyncio.gather(*(self.play(first.history) for _ in range(ATTEMPTS)))
+        return _overlap(ours=[first], reference=again), first
 
     async def shrink(self, outcome: Outcome) -> Outcome:
         """Remove steps for as long as the same fields differ."""
@@ -136,8 +149,9 @@ async def _play(history: History, players: list[Player], pauses: bool) -> Outcom
         outcome.history = history[:length]
         outcome.ours = ours
         outcome.reference[length] = reference
-        outcome.differences = differences(ours, reference)
-        if outcome.differences:
+        outcome.listed = listed_divergence(ours, reference)
+        outcome.differences = {} if outcome.listed else differences(ours, reference)
+        if outcome.differences or outcome.listed:
             break
     return outcome
 

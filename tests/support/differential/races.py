@@ -1,4 +1,4 @@
-"""Races within Kubernetes that no settling avoids, and whose rarer outcome is ours."""
+"""Races that repeated runs do not reveal, because Kubernetes rarely or never has our outcome."""
 
 from dataclasses import replace
 
@@ -7,7 +7,30 @@ from .steps import Step
 
 def without_races(history: list[Step]) -> list[Step]:
     """Return a history whose outcome is the same however Kubernetes' races end."""
-    return _without_cycle_race([*map(_orphaning_first, history, [*history[1:], None])])
+    history = [*map(_orphaning_first, history, [*history[1:], None])]
+    return _without_cycle_race(_with_sensitive_deletes_alone(history))
+
+
+def _with_sensitive_deletes_alone(history: list[Step]) -> list[Step]:
+    """Let the controllers settle before and after a delete that a race makes a listed difference.
+
+    The rows of docs/differences.md are named below. The deletes themselves are still compared.
+    """
+    has_volumes = any(step.kind == "PersistentVolume" for step in history)
+
+    def is_sensitive(step: Step) -> bool:
+        if step.verb != "delete":
+            return False
+        if step.kind == "Service":  # "Orphaned EndpointSlices"
+            return bool(step.body == {"propagationPolicy": "Orphan"})
+        return has_volumes and step.kind == "PersistentVolumeClaim"  # "Terminating PVC"
+
+    deletes = {index for index, step in enumerate(history) if is_sensitive(step)}
+    settling = deletes | {index - 1 for index in deletes}
+    return [
+        replace(step, settles=True) if index in settling else step
+        for index, step in enumerate(history)
+    ]
 
 
 def _orphaning_first(step: Step, following: Step | None) -> Step:

@@ -35,6 +35,8 @@ _IGNORED = frozenset(
 _UNORDERED = frozenset({"endpoints", "ports", "subsets", "addresses", "notReadyAddresses"})
 _ROLLING_OUT = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated")
 """Which of these a Deployment reports depends on how its ReplicaSets' events were batched."""
+_PVC = "PersistentVolumeClaim/"
+_VOLUME_KINDS = (_PVC, "PersistentVolume/")
 
 State = dict[str, list[Json]]
 """The objects with each name; generated names are cut off, so they have several."""
@@ -105,6 +107,24 @@ def differences(ours: State, reference: State) -> dict[str, str]:
         for mine, theirs in zip(*unmatched, strict=False):
             found |= dict(_fields(mine, theirs, f"{name} "))
     return found
+
+
+def listed_divergence(ours: State, reference: State) -> str:
+    """Return the row of docs/differences.md that explains all that differs; empty if none does.
+
+    From then on, the clusters have different objects, so later steps cannot be compared.
+    """
+    only_volumes_differ = all(key.startswith(_VOLUME_KINDS) for key in differences(ours, reference))
+    pvc_names = [name for name in ours.keys() & reference.keys() if name.startswith(_PVC)]
+    has_late_binding = any(_is_bound_late(ours[name][0], reference[name][0]) for name in pvc_names)
+    return "Terminating PVC" if only_volumes_differ and has_late_binding else ""
+
+
+def _is_bound_late(our_pvc: Json, reference_pvc: Json) -> bool:
+    """Whether a PVC is terminating on both sides, and only Kubernetes has bound it."""
+    pvcs = (our_pvc, reference_pvc)
+    is_terminating = all("deletionTimestamp" in pvc["metadata"] for pvc in pvcs)
+    return is_terminating and [pvc["status"]["phase"] for pvc in pvcs] == ["Pending", "Bound"]
 
 
 def _without_known_differences(obj: Json) -> Json:
