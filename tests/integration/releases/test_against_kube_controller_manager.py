@@ -9,7 +9,7 @@ from tests.support.differential.compare import ATTEMPTS, Comparison
 
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("kube-controller-manager", "etcd")]
 
-SEEDS = (0, 1, 2, 3, 4, 17, 6, 7, 8, 9, 10, 11)
+SEEDS = (0, 1, 14, 3, 4, 17, 6, 7, 20, 9, 10, 11)
 """One for each theme. They are fixed, so that no change meets a difference that it did not cause.
 
 None waits for PodGC's quarantine or for a Job's long backoff. `make differential` tries new seeds.

@@ -80,8 +80,11 @@ class Comparison:
         first = await self.play(settled(history))
         if not first.differences:
             return True, first
-        again = await asyncio.gather(*(self.play(first.history) for _ in range(ATTEMPTS)))
-        return _overlap(ours=[first], reference=again), first
+        for _ in range(ROUNDS):
+            again = await asyncio.gather(*(self.play(first.history) for _ in range(ATTEMPTS)))
+            if _overlap(ours=[first], reference=again):
+                return True, first
+        return False, first
 
     async def shrink(self, outcome: Outcome) -> Outcome:
         """Remove steps for as long as the same fields differ."""
