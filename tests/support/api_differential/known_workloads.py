@@ -40,6 +40,8 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
         return True  # row "Order of errors": both delete the pod
     if step.subresource == "eviction" and (ours["code"], real["code"]) == (201, 422):
         return "metadata.annotations" in real["body"]["message"]  # the same row
+    if kind.name != "PersistentVolumeClaim" and _has_foreign_data_source(step):
+        return True  # versions.md: "What is stored"
     is_pod_status = (kind.name, step.subresource) == ("Pod", "status")
     if is_pod_status and _only_kubernetes_refuses_stored_annotations(step, ours, real):
         return True  # row "Status writes"
@@ -55,6 +57,12 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     return bool(is_default) and is_stored_again(
         *(_without_image_defaults(it["body"]) for it in (ours, real))
     )
+
+
+def _has_foreign_data_source(step: Step) -> bool:
+    """Whether a step gives a `dataSourceRef` a namespace, in an object or by a path."""
+    pattern = r'dataSourceRef(/namespace(=|","value":)|(=|":|","value":){[^{}]*"namespace": ?)"[^"]'
+    return re.search(pattern, str(step)) is not None
 
 
 def _only_kubernetes_refuses_stored_annotations(step: Step, ours: Json, real: Json) -> bool:

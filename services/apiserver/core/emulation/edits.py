@@ -45,7 +45,11 @@ def _drop_lone_stop_signal(container: Json) -> Json:
 
 
 def _drop_foreign_data_source(spec: Json) -> Json:
-    """Remove a PVC's dataSourceRef if it names a namespace."""
+    """Remove a PVC's dataSourceRef if it names a namespace.
+
+    Differs: Kubernetes leaves it in PVC templates. Stored StatefulSets have already lost it, and
+    their templates are immutable, so their manifests could no longer be applied.
+    """
     return {"dataSourceRef": None} if trees.text_at(spec, "dataSourceRef.namespace") else {}
 
 
