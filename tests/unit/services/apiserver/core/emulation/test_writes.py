@@ -1,12 +1,16 @@
 import copy
 from random import Random
 
+import orjson
 import pytest
 
 from pybernetes.machinery import release_table
 from pybernetes.machinery.releases import LATEST, OLDEST, Release
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
+from pybernetes.services.apiserver.core.custom.definition import Definition
+from pybernetes.services.apiserver.core.custom.kind import served_by
+from pybernetes.services.apiserver.core.custom.schema import Structural
 from pybernetes.services.apiserver.core.emulation.edits import EDITS
 from pybernetes.services.apiserver.core.emulation.rules import RULES, UPDATE_RULES
 from pybernetes.services.apiserver.core.emulation.strategies import STRATEGIES
@@ -41,6 +45,26 @@ def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(min
     claim = {"spec": {"devices": {"requests": [{"exactly": exactly}]}}}
     Emulation(Release(minor)).drop(claims, claim)
     assert ("tolerations" in exactly) is is_kept
+
+
+@pytest.mark.parametrize(("minor", "error_count"), [(35, 0), (36, 2)])
+def test_fractional_limits_of_an_integer_are_errors_from_1_36_on(minor, error_count):
+    count = {"type": "integer", "minimum": 0.5, "maximum": 10.5}
+    schema = {"type": "object", "properties": {"count": count}}
+    names = {"plural": "as", "singular": "a", "kind": "A", "listKind": "AList"}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    crd = {
+        "metadata": {"name": "as.a.b", "uid": "u"},
+        "spec": {"group": "a.b", "scope": "Cluster", "names": names, "versions": [version]},
+        "status": {
+            "acceptedNames": names,
+            "conditions": [{"type": "Established", "status": "True"}],
+        },
+    }
+    (served,) = served_by(Definition(orjson.dumps(crd), 1))
+    obj = {"apiVersion": "a.b/v1", "kind": "A", "metadata": {"name": "a"}, "count": 5}
+    causes = list(Structural(schema).validate(obj))
+    assert len(Emulation(Release(minor)).causes(served, obj, None, "", causes)) == error_count
 
 
 @pytest.mark.sampled
