@@ -6,12 +6,13 @@ that of a local cluster with three or five store members, the demo also kills th
 
 import asyncio
 import copy
+import itertools
 import json
 import os
-import reprlib
 import ssl
 import sys
 import tempfile
+import textwrap
 import time
 from base64 import b64decode
 from collections import Counter
@@ -38,10 +39,28 @@ NAMESPACE = "default"
 TIMEOUT_S = 180
 POLL_S = 0.1
 CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+REQUESTS = 60
+"""How many requests show which pods are behind the Service."""
 ENTRIES_PER_STEP = 10
 """Entries written before the store's leader is killed, around the kill, and after it."""
 LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
 """The annotation that maps the Ingress controller's ports to those of localhost: `80=8080,...`."""
+COLUMNS = 100
+INDENT = "   "
+
+_step_numbers = itertools.count(1)
+
+
+def start_step(title: str) -> None:
+    """Print the numbered title of the next step."""
+    print(f"\n{next(_step_numbers)}. {title}", flush=True)
+
+
+def report(result: str) -> None:
+    """Print a result of the current step."""
+    lines = textwrap.wrap(result, COLUMNS - len(INDENT), break_on_hyphens=False)
+    for line in lines:
+        print(INDENT + line, flush=True)
 
 
 class Api:
@@ -243,13 +262,48 @@ async def count_responses(url: str, times: int) -> Counter[str]:
     return pods
 
 
+async def deploy(api: Api, manifests: list[dict[str, Any]]) -> str:
+    """Apply the manifests, and return the guestbook's URL once it has accepted an entry."""
+    start_step("Deploy a guestbook with a database")
+    for manifest in manifests:
+        outcome = await api.apply(manifest)
+        report(f"{manifest['kind'].lower()}/{manifest['metadata']['name']} {outcome}")
+    await api.wait_for_rollout("statefulset", "guestbook-db")
+    await api.wait_for_rollout("deployment", "guestbook")
+    url = f"http://{await api.node_address()}:{PORT}"
+    await wait_until_reachable(url)
+    await sign(url, "Hello from the demo")
+    report(f"All pods are ready, and {url}/ has accepted an entry.")
+    return url
+
+
+async def show_load_balancing(url: str) -> str:
+    """Show how the Service spreads requests. Return the name of a pod that answered."""
+    start_step(f"Send {REQUESTS} requests to its Service")
+    responses = await count_responses(url, REQUESTS)
+    for pod, count in sorted(responses.items()):
+        report(f"Pod {pod} answered {count}.")
+    return next(iter(responses))
+
+
+async def delete_web_pod(api: Api, url: str, pod: str) -> None:
+    """Delete one of the guestbook's pods, and send requests while it terminates."""
+    start_step("Delete a pod while requests run")
+    await api.delete_pod(pod)
+    await count_responses(url, REQUESTS)
+    report(f"Pod {pod} was deleted. None of {REQUESTS} requests failed.")
+    await api.wait_for_rollout("deployment", "guestbook")
+    responses = await count_responses(url, REQUESTS)
+    report(f"The Deployment has replaced it, and {len(responses)} pods answer.")
+
+
 async def release_broken_version(api: Api, url: str, deployment: dict[str, Any]) -> None:
     """Release a version that crashes, and send requests until it has been rolled back."""
     broken = copy.deepcopy(deployment)
     broken["metadata"]["annotations"] = {"pybernetes.io/auto-rollback": "true"}
     program = "raise SystemExit('this release is broken')"
     broken["spec"]["template"]["spec"]["containers"][0]["command"] = ["python3", "-c", program]
-    print("releasing a version that crashes, with automatic rollback, while requests run ...")
+    start_step("Release a version that crashes, with automatic rollback")
     await api.apply(broken)
     async with asyncio.TaskGroup() as tasks:
         rollback = tasks.create_task(api.wait_for_rollback("guestbook"))
@@ -257,7 +311,8 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
         while not rollback.done():
             answered += (await count_responses(url, 5)).total()
             await asyncio.wait([rollback], timeout=0.25)
-    print(f"{rollback.result()}\n{answered} requests meanwhile, none failed")
+    report(rollback.result())
+    report(f"None of {answered} requests failed meanwhile.")
     await api.apply(deployment)  # until the next write, its status reports the failed release
     await api.wait_for_rollout("deployment", "guestbook")
 
@@ -308,75 +363,68 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
             if await api.record(entry):
                 waits_s[entry] = time.monotonic() - started_s
 
-    print("writing entries to the guestbook, and to the store as ConfigMaps ...")
     await write()
     leader = await store_leader(spec)
-    print(f"killing the store's leader, {leader}, while the writes continue ...")
+    report(f"The leader, {leader}, gets SIGKILL.")
     async with asyncio.TaskGroup() as tasks:
         killed = tasks.create_task(asyncio.to_thread(faults.kill, spec, leader))
         await write()
     await write()
-    print(
-        f"{await store_leader(spec)} was elected; no write took over {max(waits_s.values()):.1f} s"
-    )
+    new_leader = await store_leader(spec)
+    report(f"{new_leader} was elected. The slowest write took {max(waits_s.values()):.1f} s.")
     lost_from_guestbook = signed - set(await read_entries(url))
     lost_from_store = waits_s.keys() - await api.take_records()
     if lost := lost_from_guestbook | lost_from_store:
-        raise SystemExit(f"acknowledged entries were lost: {sorted(lost)}")
-    print(
-        f"no acknowledged entry was lost: {len(signed)} in the guestbook,"
-        f" {len(waits_s)} in the store"
+        raise SystemExit(f"acknowledged entries were lost: {', '.join(sorted(lost))}")
+    report(
+        f"No acknowledged entry was lost: {len(signed)} in the guestbook,"
+        f" {len(waits_s)} in the store."
     )
     if failed := len(signed) - len(waits_s):
-        print(f"ConfigMap writes that got an error instead of an acknowledgement: {failed}")
+        report(f"Writes to the store that got an error instead of an acknowledgement: {failed}.")
     await asyncio.to_thread(wait_restarted, spec, leader, killed.result())
-    print(f"{leader} has been restarted")
+    report(f"{leader} has been restarted.")
+
+
+async def show_store_failover(api: Api, url: str, spec: ClusterSpec | None) -> None:
+    """Kill the store's leader, or say why this cluster has none to kill."""
+    start_step("Kill the store's leader during writes")
+    if spec is None or spec.machine or spec.etcd_servers:
+        report("Skipped: the store's members are not a local cluster's processes.")
+    elif spec.stores == 1:
+        report("Skipped: this cluster was created with one store member, and failover needs three.")
+        report("`make clean demo` DELETES the checkout's cluster and creates one with three.")
+    else:
+        await kill_store_leader(api, url, spec)
+
+
+async def delete_database_pod(api: Api, url: str, restriction: Restriction | None) -> None:
+    """Delete the database's pod, and check that its volume keeps the entries."""
+    start_step("Delete the database's pod")
+    if restriction:
+        report(f"Skipped: the database has no volume, because {restriction.cause}.")
+        print(f"{INDENT}Fix: {restriction.fix}")  # not wrapped, so that it can be copied
+        return
+    before = await read_entries(url)
+    await api.replace_pod("guestbook-db-0")
+    await wait_until_reachable(url)
+    if lost := set(before) - set(await read_entries(url)):
+        raise SystemExit(f"the database has lost entries: {', '.join(sorted(lost))}")
+    report(f"The new pod has the same volume, with every entry ({len(before)} in all).")
 
 
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo. `restriction` says why this host cannot mount volumes; None if it can."""
+    manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
+    if restriction:
+        manifests = [without_volumes(manifest) for manifest in manifests]
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
-        manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
-        for manifest in manifests:
-            obj = without_volumes(manifest) if restriction else manifest
-            print(f"{obj['kind'].lower()}/{obj['metadata']['name']} {await api.apply(obj)}")
-        for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
-            await api.wait_for_rollout(kind, name)
-            print(f"{kind} {name} successfully rolled out")
-        url = f"http://{await api.node_address()}:{PORT}"
-        await wait_until_reachable(url)
-        await sign(url, "Hello from the demo")
-        print(f"{url}/ says: {reprlib.repr(await read_entries(url))}")
-        pods = await count_responses(url, 60)
-        print("60 requests were answered by:", dict(pods))
-        victim = next(iter(pods))
-        print(f"deleting pod {victim} while requests run ...")
-        await api.delete_pod(victim)
-        print("60 more, none failed:", dict(await count_responses(url, 60)))
-        await api.wait_for_rollout("deployment", "guestbook")
-        print("three replicas are available again:", dict(await count_responses(url, 60)))
+        url = await deploy(api, manifests)
+        pod = await show_load_balancing(url)
+        await delete_web_pod(api, url, pod)
         await release_broken_version(api, url, manifests[-1])
-        spec = local_cluster(kubeconfig)
-        if spec is None or spec.machine or spec.etcd_servers:
-            print("not killing the store's leader: its members are not a local cluster's processes")
-        elif spec.stores == 1:
-            print(
-                "not killing the store's leader: this cluster was created with one store member,"
-                " and failover needs three; `make clean demo` DELETES the checkout's cluster and"
-                " creates one with three"
-            )
-        else:
-            await kill_store_leader(api, url, spec)
-        if restriction:
-            print(f"the database has no volume, and would lose its entries, because {restriction}")
-        else:
-            print("deleting the database's pod ...")
-            before = await read_entries(url)
-            await api.replace_pod("guestbook-db-0")
-            await wait_until_reachable(url)
-            if lost := set(before) - set(await read_entries(url)):
-                raise SystemExit(f"the database has lost entries: {sorted(lost)}")
-            print("its successor has kept all entries:", reprlib.repr(before))
+        await show_store_failover(api, url, local_cluster(kubeconfig))
+        await delete_database_pod(api, url, restriction)
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
         if urls := await api.ingress_urls():
             print("Open it in a browser, through its Ingress:", " or ".join(urls))

@@ -162,7 +162,7 @@ class TestHealthy:
 
     def test_the_guestbook_has_no_findings(self, cluster):
         output = run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
-        assert "not killing the store's leader: this cluster was created with one" in output
+        assert "Skipped: this cluster was created with one store member" in output
         assert report()["findings"] == []
         cluster.kubectl("delete", "--wait=false", "-f", str(EXAMPLES / "guestbook.yaml"))
 
