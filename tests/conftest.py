@@ -21,7 +21,15 @@ from tests.support import forked
 from tests.support.requirements import SKIP_PREFIX, declared, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
-PLUGINS = ("tiers", "groups", "namespaces", "durations", "reruns", "temporary_files")
+PLUGINS = (
+    "tiers",
+    "collection_order",
+    "groups",
+    "namespaces",
+    "durations",
+    "reruns",
+    "temporary_files",
+)
 pytest_plugins = [f"tests.support.suite.{name}" for name in PLUGINS]
 
 TESTS = Path(__file__).parent
@@ -34,6 +42,8 @@ os.environ.setdefault("GOGC", "400")
 os.environ.pop("PYBERNETES_DATA_DIR", None)
 # Tests use grpcio and start programs in one process, which also runs many clusters.
 own_process.disable_grpc_fork_handlers()
+# grpcio's client logs a line whenever a test stops its server, past pytest's capture.
+os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # A forked child aborts if it finalizes a grpcio channel that an earlier test left as garbage.
 os.register_at_fork(after_in_child=gc.freeze)
 raise_descriptor_limit(65_536)

@@ -131,7 +131,13 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.fixture(
-    params=["fake", "process", "plain", pytest.param("docker", marks=pytest.mark.docker), "cri"]
+    params=[
+        "fake",
+        pytest.param("process", marks=pytest.mark.needs("root")),
+        "plain",
+        pytest.param("docker", marks=pytest.mark.docker),
+        pytest.param("cri", marks=pytest.mark.needs("containerd")),
+    ]
 )
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     """An empty instance of each container runtime."""

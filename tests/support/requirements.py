@@ -172,6 +172,7 @@ REQUIREMENTS = {
     "namespaces": Requirement(
         advice="run as root, with CAP_SYS_ADMIN",
         check=lambda: _output("unshare", "--net", "--mount", "true") is not None,
+        implies=("root",),
         required_in_ci=False,
     ),
     "user-namespaces": Requirement(
@@ -246,6 +247,11 @@ def unmet(*names: str) -> list[str]:
     for name in names:
         missing.update(unmet(*REQUIREMENTS[name].implies))
     return sorted(missing)
+
+
+def needs_root(*names: str) -> bool:
+    """Return whether any of the requirements is root, or implies it."""
+    return any(name == "root" or needs_root(*REQUIREMENTS[name].implies) for name in names)
 
 
 def declared(item: pytest.Item) -> list[str]:

@@ -8,6 +8,7 @@ the test that started it.
 """
 
 import os
+import secrets
 import sys
 import tempfile
 from collections.abc import Generator
@@ -42,7 +43,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol() -> Generator[None, object, object]:
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    if not item.get_closest_marker("long"):
+        # A quick test has one user, who creates the store on demand. Few of these tests need one,
+        # and to create and remove a directory takes longer than most of them do.
+        os.environ[VARIABLE] = f"{tempfile.gettempdir()}/images-{secrets.token_hex(4)}"
+        return (yield)
     store = os.environ[VARIABLE] = _public_directory(prefix="images-")
     try:
         return (yield)

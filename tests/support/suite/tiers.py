@@ -1,12 +1,15 @@
 """Adds the markers that follow from a test's directory, and from its other markers.
 
 A test is quick unless it is `long`. Of the long tests, CI runs the `core` for every change.
+A test that would be quick is in the core if it needs root, because users run `make test` without.
 """
 
 from functools import cache
 from pathlib import Path
 
 import pytest
+
+from tests.support.requirements import declared, needs_root
 
 TESTS = Path(__file__).parents[2]
 LONG_BY_DEFAULT = ("integration", "robustness")
@@ -22,7 +25,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
             item.add_marker(pytest.mark.core)
         _sampled.add(function)
     is_long = _is_in(item.path, LONG_BY_DEFAULT) and not item.get_closest_marker("quick")
-    if is_long or _has_only_long_tests(item.path) or item.get_closest_marker("core"):
+    if is_long or _has_only_long_tests(item.path):
+        item.add_marker(pytest.mark.long)
+    if needs_root(*declared(item)) and not item.get_closest_marker("long"):
+        item.add_marker(pytest.mark.core)
+    if item.get_closest_marker("core"):
         item.add_marker(pytest.mark.long)
     if _is_in(item.path, INVARIANTS):
         item.add_marker(pytest.mark.invariant)
@@ -30,10 +37,16 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Spare each worker of a quick run the imports of the long tests."""
-    is_quick_run = config.option.markexpr.startswith("not long and")
-    if is_quick_run and collection_path.suffix == ".py" and _has_only_long_tests(collection_path):
+    is_module = collection_path.suffix == ".py"
+    if is_quick_run(config) and is_module and _has_only_long_tests(collection_path):
         return True
     return None
+
+
+def is_quick_run(config: pytest.Config) -> bool:
+    """Return whether the run selects its tests as `make test` does."""
+    expression: str = config.option.markexpr
+    return expression.startswith("not long and")
 
 
 @cache

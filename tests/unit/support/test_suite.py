@@ -51,6 +51,22 @@ def test_long(): ...
 @pytest.mark.parametrize("case", "ab")
 def test_sampled(case): ...
 """
+PRIVILEGED = """
+import pytest
+
+@pytest.mark.needs("jq")
+def test_program(): ...
+
+@pytest.mark.needs("root")
+def test_root(): ...
+
+@pytest.mark.needs("containerd")
+def test_implied(): ...
+
+@pytest.mark.long
+@pytest.mark.needs("root")
+def test_long(): ...
+"""
 NAMESPACES = """
 import os, pathlib, pytest, socket
 from tests.support.requirements import require
@@ -105,6 +121,7 @@ def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed)
     assert {groups[part] for part in groups if "docker" in part} == {"cluster docker"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("count", [1, 2, 3, 100])
 def test_every_test_and_every_shared_cluster_is_in_exactly_one_shard(count):
     duration_s = random_durations(count) | {"unit/unrecorded quick": 0}
@@ -174,6 +191,15 @@ def test_a_test_that_hangs_on_uvloop_times_out_and_fails_its_rerun(tmp_path):
 )
 def test_each_test_is_in_one_tier_and_the_core_runs_beside_any_shard(tmp_path, flags, tests):
     output = run_suite(tmp_path, TIERS, "--collect-only", *flags).stdout
+    assert re.findall(r"::test_(\S+)", output) == tests
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("tier", "tests"), [("not long and not hosts", ["program"]), ("core", ["root", "implied"])]
+)
+def test_a_quick_test_that_needs_root_is_in_the_core(tmp_path, tier, tests):
+    output = run_suite(tmp_path, PRIVILEGED, "--collect-only", "-m", tier).stdout
     assert re.findall(r"::test_(\S+)", output) == tests
 
 
