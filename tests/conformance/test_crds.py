@@ -69,6 +69,7 @@ def test_strict_apply_reports_unknown_and_duplicate_fields(
     assert (response.status == 201) == (not faults), message
 
 
+@pytest.mark.core
 def test_openapi_schema_is_published_only_for_served_versions(api: ApiSession) -> None:
     schema = {**CLOSED, "description": "What holds books."}
     define(api.server, "shelves", version(schema=schema), version("v2", schema=schema))

@@ -72,7 +72,7 @@ def follow(kube: ApiServerProcess, path: str, cache: Versions, version: str) -> 
     return cache
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(2))
 def test_reflector_converges_to_the_server_state(
     api: ApiSession, kube: ApiServerProcess, namespace: str, seed: int

@@ -67,6 +67,7 @@ def test_reads_observe_the_latest_write(api: ApiSession, maps: str) -> None:
         assert written in [{"kind": "ConfigMap", "apiVersion": "v1"} | item for item in items]
 
 
+@pytest.mark.core
 def test_future_resource_version_times_out(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:

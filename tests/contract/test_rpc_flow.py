@@ -41,7 +41,7 @@ class SentCounter:
                 return self.chunks
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) -> None:
     sent = SentCounter()
 
@@ -58,7 +58,7 @@ async def test_slow_client_applies_backpressure_to_the_server(pairing: Pairing) 
         assert len([chunk async for chunk in chunks]) == CHUNKS - 1
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 async def test_slow_server_applies_backpressure_to_the_client(pairing: Pairing) -> None:
     sent = SentCounter()
     may_read = asyncio.Event()
@@ -80,6 +80,7 @@ async def test_slow_server_applies_backpressure_to_the_client(pairing: Pairing) 
         assert await call == b"%d" % CHUNKS
 
 
+@pytest.mark.sampled
 async def test_blocked_stream_does_not_block_others_on_its_connection(
     pairing: Pairing,
 ) -> None:
@@ -107,7 +108,7 @@ async def test_blocked_stream_does_not_block_others_on_its_connection(
         call.cancel()
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 async def test_multiplexed_calls_each_get_their_own_response(
     pairing: Pairing,
 ) -> None:

@@ -78,6 +78,7 @@ async def read_all(call: Any) -> list[bytes]:
     return responses
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("method", ["Echo", "LightEcho"])
 async def test_unary_call(pairing: Pairing, method: str) -> None:
     async with pairing.connected(HANDLERS) as channel:
@@ -91,6 +92,7 @@ async def test_unary_call(pairing: Pairing, method: str) -> None:
         assert not call.cancel()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("method", ["Split", "SplitByWrite"])
 async def test_server_streaming_call(pairing: Pairing, method: str) -> None:
     async with pairing.connected(HANDLERS) as channel:
@@ -173,6 +175,7 @@ async def test_server_may_finish_before_client_half_close(pairing: Pairing) -> N
             await call.write(b"b")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [0, 1, 16_379, 65_535, 70_000, MESSAGE_BYTES_MAX])
 async def test_messages_of_any_size_round_trip(pairing: Pairing, size: int) -> None:
     message = random.Random(size).randbytes(size)
@@ -182,6 +185,7 @@ async def test_messages_of_any_size_round_trip(pairing: Pairing, size: int) -> N
         assert await read_all(mirrored) == [message, b"", message]
 
 
+@pytest.mark.sampled
 async def test_request_over_the_server_limit_is_resource_exhausted(pairing: Pairing) -> None:
     async with pairing.connected(HANDLERS) as channel:
         for kind in ("Echo", "Join"):

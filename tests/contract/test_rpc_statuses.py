@@ -116,6 +116,7 @@ async def test_sending_initial_metadata_twice_fails(pairing: Pairing) -> None:
         assert (await failure(channel.unary_unary(path("Call"))(b""))).code() is Code.UNKNOWN
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", ["Upper", "with space", "k\u00fc", ""])
 async def test_invalid_metadata_key_is_rejected(pairing: Pairing, key: str) -> None:
     async def echo(request: bytes, context: Any) -> bytes:
@@ -128,6 +129,7 @@ async def test_invalid_metadata_key_is_rejected(pairing: Pairing, key: str) -> N
         assert await call(b"next", timeout=10) == b"next"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("details", DETAILS)
 async def test_status_details_arrive_unchanged(pairing: Pairing, details: str) -> None:
     async def fail(request: bytes, context: Any) -> bytes:
@@ -158,6 +160,7 @@ async def test_status_details_keep_whitespace_except_from_grpcio_to_h2(
             assert (error.code(), error.details()) == (Code.ABORTED, " a b ")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("code", [code for code in Code if code is not Code.OK])
 async def test_every_status_code_reaches_the_client(
     pairing: Pairing, code: grpc.StatusCode

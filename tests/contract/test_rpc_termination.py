@@ -104,7 +104,7 @@ async def collect_responses(rpc: Any) -> list[bytes]:
     return [response async for response in rpc]
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("kind", KINDS)
 async def test_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
@@ -172,6 +172,7 @@ async def test_cancelling_the_awaiting_task_cancels_the_handler(
         assert await blocking.wait_ended() == ["cancelled"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 async def test_graceful_stop_lets_calls_finish(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
@@ -191,6 +192,7 @@ async def test_graceful_stop_lets_calls_finish(pairing: Pairing, kind: str) -> N
         assert blocking.outcomes == ["finished"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 async def test_graceful_stop_cancels_calls_after_the_grace_period(
     pairing: Pairing, kind: str
@@ -224,6 +226,7 @@ async def test_stopped_server_rejects_new_calls(pairing: Pairing) -> None:
         assert failed.value.code() is Code.UNAVAILABLE
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 async def test_connection_loss_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
@@ -258,6 +261,7 @@ async def test_channel_reconnects_after_connection_loss(pairing: Pairing) -> Non
             await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
 
 
+@pytest.mark.sampled
 async def test_wait_for_ready_call_waits_for_the_server_to_start(
     pairing: Pairing,
 ) -> None:

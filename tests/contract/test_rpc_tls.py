@@ -53,6 +53,7 @@ async def failure_code(channel: Any) -> grpc.StatusCode:
     return failed.value.code()
 
 
+@pytest.mark.sampled
 async def test_server_sees_the_client_certificate_common_name(
     pairing: Pairing, ca: CertificateAuthority
 ) -> None:
@@ -63,6 +64,7 @@ async def test_server_sees_the_client_certificate_common_name(
         assert await call_identify(channel) == b"alice by ssl"
 
 
+@pytest.mark.sampled
 async def test_client_certificate_from_another_ca_is_rejected(
     pairing: Pairing, ca: CertificateAuthority, tmp_path: Path
 ) -> None:
@@ -98,6 +100,7 @@ async def test_server_certificate_for_another_address_is_rejected(
         assert await failure_code(channel) is Code.UNAVAILABLE
 
 
+@pytest.mark.sampled
 async def test_client_can_override_the_expected_server_name(
     pairing: Pairing, ca: CertificateAuthority
 ) -> None:

@@ -140,7 +140,7 @@ def outcome(world: World, kind: type[Any]) -> tuple[str, list[str], int]:
     return image_of(owner.spec.template), ready, state.rollbacks
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @KINDS
 @settings(max_examples=12, deadline=None, derandomize=True)
 @given(st.lists(st.integers(0, 2), max_size=20), st.lists(st.integers(0, 4), max_size=30))

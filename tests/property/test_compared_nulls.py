@@ -29,6 +29,7 @@ def differences(*arguments, **options):
         return str(error)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("type_", TYPES, ids=lambda each: each.name)
 def test_nulls_need_not_be_added_beforehand(type_):
     random = Random(type_.name)

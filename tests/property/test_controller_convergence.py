@@ -124,6 +124,7 @@ def test_deployment_converges_despite_faults(
     assert [pod.spec for pod in faulty.all(Pod)] == [spec.template.spec] * spec.replicas
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 6), STRATEGIES.filter(lambda s: s["type"] != "Recreate"), CRASHES)
 def test_rolling_update_respects_max_surge_and_max_unavailable(

@@ -61,6 +61,7 @@ def copy(request):
     return Copy(request.param)
 
 
+@pytest.mark.sampled
 def test_an_address_moves_wherever_it_stands(copy):
     for _ in range(CASES):
         address = copy.address()
@@ -69,6 +70,7 @@ def test_an_address_moves_wherever_it_stands(copy):
         assert copy.rewrite(f"http://{address}/8") == (f"http://{copy.moved(address)}/8", [])
 
 
+@pytest.mark.sampled
 def test_a_cidr_stays_valid_and_keeps_its_addresses_or_is_named(copy):
     for _ in range(CASES):
         old = copy.network()
@@ -81,6 +83,7 @@ def test_a_cidr_stays_valid_and_keeps_its_addresses_or_is_named(copy):
         assert is_right or new == old
 
 
+@pytest.mark.sampled
 def test_a_range_moves_whole_or_is_named(copy):
     for _ in range(CASES):
         ends = sorted((copy.address(), copy.address()))
@@ -93,6 +96,7 @@ def test_a_range_moves_whole_or_is_named(copy):
             assert (text, named) == (old, [old])
 
 
+@pytest.mark.sampled
 def test_the_exceptions_of_an_ip_block_stay_inside_it(copy):
     for _ in range(CASES):
         inner = copy.network()

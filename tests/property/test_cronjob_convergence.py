@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from datetime import timedelta
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -30,6 +31,7 @@ def complete_jobs(world: World) -> int:
     return len(running)
 
 
+@pytest.mark.core
 @settings(max_examples=60, deadline=None)
 @given(
     st.integers(0, 2),

@@ -3,6 +3,7 @@
 import copy
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -110,6 +111,7 @@ def test_pruning_and_defaulting_are_idempotent(schema: Json, value: Any) -> None
     assert tree == before
 
 
+@pytest.mark.core
 @EXAMPLES
 @given(SCHEMAS.flatmap(lambda schema: st.tuples(st.just(schema), conforming(schema))))
 def test_fields_declared_in_the_schema_are_preserved(found: tuple[Json, Any]) -> None:
@@ -128,6 +130,7 @@ def contains(container: Any, part: Any) -> bool:
     return bool(container == part)
 
 
+@pytest.mark.core
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
 def test_compiled_validator_agrees_with_the_error_reporter(schema: Json, value: Any) -> None:
@@ -135,6 +138,7 @@ def test_compiled_validator_agrees_with_the_error_reporter(schema: Json, value: 
     assert (test is None or test(value)) is (faults.faults(schema, value) == [])
 
 
+@pytest.mark.core
 @EXAMPLES
 @given(SCHEMAS.flatmap(lambda schema: st.tuples(st.just(schema), conforming(schema))))
 def test_conversion_round_trip_is_lossless(found: tuple[Json, Any]) -> None:

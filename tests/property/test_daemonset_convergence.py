@@ -154,6 +154,7 @@ def test_daemonset_converges_despite_faults(
     assert final_state(baseline) == final_state(faulty)
 
 
+@pytest.mark.core
 @settings(max_examples=80, deadline=None)
 @given(st.integers(1, 5), ROLLING, CRASHES)
 def test_rolling_update_respects_max_surge_and_max_unavailable(

@@ -100,6 +100,7 @@ async def load_error(directory: Path, archive: bytes, *, is_oci: bool = True) ->
     return message
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("compression", COMPRESSORS)
 @pytest.mark.parametrize("make_files", [docker_files, oci_files])
 async def test_a_damaged_archive_loads_whole_or_not_at_all(tmp_path, make_files, compression):

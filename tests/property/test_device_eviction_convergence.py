@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def world_of(toleration_seconds: list[int | None]) -> World:
     return world
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(TOLERATION_SECONDS, st.booleans(), FAULTS)
 def test_pods_are_evicted_when_their_toleration_expires(

@@ -5,6 +5,7 @@ from datetime import timedelta
 from random import Random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -90,6 +91,7 @@ def lags(rng: Random) -> list[int]:
     return rng.choices((0, 1, 3, 6), (3, 1, 2, 1), k=80)
 
 
+@pytest.mark.core
 @settings(max_examples=150, deadline=None)
 @given(st.integers(1, 5), THRESHOLDS, FAULTS, STEPS)
 def test_evictions_never_violate_the_pdb(
@@ -116,6 +118,7 @@ def test_evictions_never_violate_the_pdb(
     assert status.disrupted_pods == {}
 
 
+@pytest.mark.core
 @settings(max_examples=50, deadline=None)
 @given(FAULTS)
 def test_stale_disruption_target_condition_is_reset(faults: Faults) -> None:

@@ -52,6 +52,7 @@ def world_of(kind: type[Any], replicas: int) -> Quota:
     return world
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", [ReplicaSet, ReplicationController])
 @settings(max_examples=60, deadline=None)
 @given(st.integers(1, 5), st.integers(0, 4), FAULTS)

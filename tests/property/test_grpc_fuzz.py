@@ -233,7 +233,7 @@ async def wait_for_call(call: Any) -> None:
         return
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(4))
 async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
     rng = random.Random(seed)

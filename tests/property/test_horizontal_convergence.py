@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -90,6 +91,7 @@ QPS = {
 }
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(st.lists(st.integers(0, 12_000), min_size=1, max_size=3), st.integers(1, 4), FAULTS)
 def test_replica_count_follows_the_load(

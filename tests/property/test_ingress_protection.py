@@ -165,7 +165,7 @@ def run(seed: int) -> Counter[str]:
     return outcomes
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("first", range(0, 4 * SEEDS_PER_TEST, SEEDS_PER_TEST))
 def test_gateway_forwards_no_request_that_ingress_nginx_refuses(first: int) -> None:
     outcomes = sum(map(run, range(first, first + SEEDS_PER_TEST)), Counter())

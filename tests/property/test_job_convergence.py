@@ -145,6 +145,7 @@ def actual_counts(batch: Batch) -> tuple[int, int]:
     return phases.count("Succeeded"), phases.count("Failed")
 
 
+@pytest.mark.core
 @settings(max_examples=60, deadline=None)
 @given(COUNTS, COUNTS, MODES, FAKE_NODES, FAULTS)
 def test_each_pod_outcome_is_counted_exactly_once(
@@ -227,6 +228,7 @@ def test_indexed_job_converges_despite_faults(
     assert (done.succeeded, done.failed) == (len(even), len(odd) * (limit + 1))
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(COUNTS, COUNTS, st.integers(0, 6), FAKE_NODES, FAULTS)
 def test_no_pod_outlives_a_deleted_job(

@@ -3,6 +3,7 @@
 import copy
 
 import orjson
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -42,6 +43,7 @@ def differ(one, other):
     return isinstance(one, bool) != isinstance(other, bool)
 
 
+@pytest.mark.core
 @EXAMPLES
 @given(PAIRS)
 @example(([True, 1], [1, True]))
@@ -50,6 +52,7 @@ def test_values_are_equal_and_have_no_diff_unless_a_boolean_replaces_a_number(pa
     assert bool(patch.diff({"value": pair[0]}, {"value": pair[1]})) == differ(*pair)
 
 
+@pytest.mark.core
 @EXAMPLES
 @given(PAIRS)
 def test_such_a_change_of_a_custom_resource_has_a_generation_and_conflicts(pair):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -50,6 +51,7 @@ FAULTS = st.builds(
 )
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(SUBSETS, EDITS, FAULTS)
 def test_mirrored_slices_converge_despite_faults(

@@ -175,6 +175,7 @@ async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, monke
     assert commands["pre-stop"] >= 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "reason", "prefix"),
     [

@@ -6,6 +6,7 @@ from random import Random
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -79,6 +80,7 @@ STEPS = st.lists(
 """Per step: pods created, pods deleted, and whether the controller runs."""
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(STEPS, st.integers(0, 10_000), st.lists(st.integers(0, 2), max_size=8))
 def test_quota_is_never_exceeded_and_can_be_fully_used(

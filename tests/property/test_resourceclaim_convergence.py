@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -106,6 +107,7 @@ def world_of(*, remembers: bool) -> World:
     return world
 
 
+@pytest.mark.core
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.sampled_from(OUTCOMES), max_size=3), st.booleans(), FAULTS)
 def test_claims_are_reserved_for_exactly_the_running_pods(
@@ -139,6 +141,7 @@ def test_claims_are_reserved_for_exactly_the_running_pods(
             assert pod.status.phase == "Running"
 
 
+@pytest.mark.core
 @settings(max_examples=50, deadline=None)
 @given(FAULTS)
 def test_used_resource_claim_can_be_deleted(faults: Faults) -> None:

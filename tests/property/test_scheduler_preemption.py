@@ -80,6 +80,7 @@ class World:
                 assert {each.uid for each in victims.select(node, lower, excesses)} == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(8))
 def test_computed_victims_match_simulated_victims(seed: int) -> None:
     world = World(Random(seed))

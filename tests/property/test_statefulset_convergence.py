@@ -139,6 +139,7 @@ def test_statefulset_converges_despite_faults(
     check_pods(faulty)
 
 
+@pytest.mark.core
 @settings(max_examples=60, deadline=None)
 @given(st.lists(EDITS_IN_PLACE, max_size=4), FAULTS)
 def test_ordered_ready_changes_one_pod_at_a_time_with_stale_caches(

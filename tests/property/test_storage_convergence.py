@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -159,6 +160,7 @@ FAULTS = st.builds(
 )
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(SIZES, SIZES, FAULTS)
 def test_every_satisfiable_pvc_binds_and_no_pv_binds_twice(
@@ -180,6 +182,7 @@ def test_every_satisfiable_pvc_binds_and_no_pv_binds_twice(
             assert volumes.best_match(each, free) is None
 
 
+@pytest.mark.core
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 3), st.sampled_from(["Delete", "Retain"]), FAULTS)
 def test_local_volumes_are_provisioned_once_and_follow_the_reclaim_policy(
@@ -206,6 +209,7 @@ def test_local_volumes_are_provisioned_once_and_follow_the_reclaim_policy(
         assert released.status.phase == "Released"
 
 
+@pytest.mark.core
 @settings(max_examples=60, deadline=None)
 @given(st.integers(1, 3), FAULTS)
 def test_each_pod_gets_one_expandable_ephemeral_volume(count: int, faults: Faults) -> None:
@@ -229,6 +233,7 @@ def test_each_pod_gets_one_expandable_ephemeral_volume(count: int, faults: Fault
     assert len(world.all(PersistentVolume)) == count
 
 
+@pytest.mark.core
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.sets(st.sampled_from("abc")), min_size=1, max_size=4), FAULTS)
 def test_volume_attachments_converge_to_the_nodes_of_its_pods(

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -55,6 +56,7 @@ def world_of(tolerated: list[Any]) -> tuple[World, dict[str, datetime]]:
     return world, deleted
 
 
+@pytest.mark.core
 @settings(max_examples=80, deadline=None)
 @given(st.lists(TOLERATED, min_size=1, max_size=5), FAULTS)
 def test_pod_is_evicted_only_after_its_toleration_seconds(

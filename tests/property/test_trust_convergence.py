@@ -9,6 +9,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -125,6 +126,7 @@ def final_state(world: World) -> Any:
     )
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(st.integers(0, 9), max_size=4, unique=True),

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -93,6 +94,7 @@ def world_of(replicas: int, mode: str) -> WorldWithAdmission:
     return world
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(st.integers(2, 6), st.sampled_from(["Recreate", "InPlaceOrRecreate"]), FAULTS)
 def test_vpa_applies_its_recommendation_and_keeps_enough_pods_ready(

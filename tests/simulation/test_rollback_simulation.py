@@ -16,18 +16,20 @@ def outcome(release: Release, *events: tuple, **more) -> tuple[list[int], list[s
     return played.serving, played.reasons, played.condition.get("message", "")
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", [47, 55, 1041])
 def test_a_history_ends_as_available_as_without_the_feature(seed):
     assert run(seed).total() > 0
 
 
+@pytest.mark.core
 def test_nothing_returns_to_a_revision_whose_config_map_is_pruned():
     pruned = Release(1, config_map="settings-1")
     serving, reasons, _ = outcome(pruned, (1, "prune", None), OUTAGE, spec=RECREATE)
     assert (serving, reasons) == ([1], ["RollbackBlocked"])
 
 
+@pytest.mark.core
 def test_the_release_is_restored_if_its_migration_broke_the_old_revision():
     serving, reasons, message = outcome(Release(1, migrates=True), OUTAGE, spec=RECREATE)
     assert (serving, reasons) == ([1], ["CrashLoopBackOff", "RollbackUndone"])

@@ -21,7 +21,7 @@ def seeds() -> range:
     return range(int(first), int(last or first) + 1)
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", seeds())
 def test_cluster_survives_seeded_faults(seed: int) -> None:
     outcome = run(seed)

@@ -16,6 +16,7 @@ def differences():
     return [text for release in (DEFAULT, NEWEST) for text in TOOL["differences"](release)]
 
 
+@pytest.mark.core
 def test_every_difference_has_a_reason(differences):
     assert [text for text in differences if not TOOL["reason_of"](text)] == []
 
@@ -25,6 +26,7 @@ def test_every_reason_explains_a_difference(differences):
     assert [one for one in patterns if not any(re.fullmatch(one, d) for d in differences)] == []
 
 
+@pytest.mark.core
 def test_a_missing_feature_shows_in_the_schemas_and_in_discovery():
     lacking = Release(LATEST, (("StorageVersionMigrator", False),))
     found = [text.split(" ", 1)[1] for text in TOOL["differences"](lacking)]

@@ -46,6 +46,7 @@ def check(tmp_path: Path):
     return check
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("old", "new", "reported"),
     [

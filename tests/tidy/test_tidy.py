@@ -149,6 +149,7 @@ def test_catch_all_handlers_appear_only_at_listed_boundaries() -> None:
     assert offenders == []
 
 
+@pytest.mark.core
 def test_services_are_imported_only_through_pybernetes_services() -> None:
     """In a checkout, importing `services.…` would load a second copy of `pybernetes.services.…`."""
     direct_import = re.compile(r"^\s*(from|import) services\b", re.MULTILINE)
@@ -169,6 +170,7 @@ def test_each_kubernetes_key_is_defined_in_one_module() -> None:
     assert [each for each, count in modules.items() if count > 1] == []
 
 
+@pytest.mark.core
 def test_no_todo_is_left_in_the_code() -> None:
     marker = re.compile(r"\b(TODO|FIXME|XXX)\b")
     this_file = str(Path(__file__).relative_to(ROOT))
@@ -192,6 +194,7 @@ def test_every_service_has_the_same_skeleton(service: str) -> None:
     assert {"__init__.py", "__main__.py", "config.py", "app.py", "core"} <= names
 
 
+@pytest.mark.core
 def test_core_modules_do_not_iterate_over_set_literals() -> None:
     """Set order differs between runs, so it must not affect the output of a core module."""
     offenders = []
@@ -214,6 +217,7 @@ def test_product_code_does_not_use_ssl_create_default_context() -> None:
     assert [path for path in offenders if not path.startswith("pybernetes/testing/")] == []
 
 
+@pytest.mark.core
 def test_product_code_creates_only_our_task_group() -> None:
     """See `pybernetes.tasks`. Annotations may name asyncio's."""
     product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]

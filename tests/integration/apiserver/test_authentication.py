@@ -112,6 +112,7 @@ def whoami(server: ApiServerProcess, user: str | None, **headers: str) -> Any:
     return response["status"]["userInfo"] if status == 201 else (status, response["message"])
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("client", ["late", "foreign", "stray"])
 def test_invalid_certificate_is_rejected_unless_a_token_is_sent(
     server: ApiServerProcess, client: str

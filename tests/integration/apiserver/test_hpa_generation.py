@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.apiserver_process import ApiServerProcess
 
-pytestmark = pytest.mark.quick
+pytestmark = pytest.mark.core
 
 HPAS = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers"
 MERGE = {"Content-Type": "application/merge-patch+json"}

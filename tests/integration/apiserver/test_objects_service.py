@@ -110,6 +110,7 @@ async def test_only_one_concurrent_lease_update_succeeds(client: ObjectsClient) 
     assert sum(each.result() for each in attempts) == 1
 
 
+@pytest.mark.core
 async def test_watch_survives_a_store_restart(api: ApiServerProcess, client: ObjectsClient) -> None:
     start = (await client.list(ConfigMap)).resource_version
     events = client.watch(ConfigMap, "default", resource_version=start)

@@ -11,7 +11,7 @@ from pybernetes.services.apiserver.storage.etcd import Etcd
 from pybernetes.services.apiserver.storage.etcd_watch import EtcdWatch
 from tests.support.local_store import local_store
 
-pytestmark = [pytest.mark.quick, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.core, pytest.mark.timeout(60)]
 
 
 @pytest.fixture(params=Pair)

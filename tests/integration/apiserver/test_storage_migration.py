@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 
 from .test_encryption_at_rest import configure
 
-pytestmark = [pytest.mark.quick, pytest.mark.invariant]
+pytestmark = [pytest.mark.core, pytest.mark.invariant]
 
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1/storageversionmigrations"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

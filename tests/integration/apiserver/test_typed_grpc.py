@@ -85,7 +85,7 @@ def deployment(name: str, **spec: Any) -> dict[str, Any]:
     return {"metadata": {**SCOPE, "name": name}, "spec": merged}
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_reflection_describes_every_service_in_both_versions(harness: Harness) -> None:
     built_in = scheme.load()
     expected = {service_name(served): served for served in built_in.resources()}

@@ -51,7 +51,7 @@ async def write_history(channel: grpc.aio.Channel, sizes: list[int]) -> tuple[st
     return revision, [*(("ADDED", name) for name in names), ("DELETED", names[-1])]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 @pytest.mark.parametrize(("allow_batches", "counts"), [(True, [3, 3]), (False, [1] * 6)])
 async def test_waiting_events_share_messages_of_limited_size_only_on_request(
     channel: grpc.aio.Channel, allow_batches: bool, counts: list[int]

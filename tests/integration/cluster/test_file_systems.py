@@ -75,7 +75,7 @@ def with_own_var_tmp(prefix):
         (NOEXEC, "traced", [("error", "pods cannot start from an image")]),
         (NOSUID, "rootless", []),
         (LIKE_NFS, "root", [IN_VOLUMES, NOT_STORED]),
-        pytest.param(LIKE_NFS, "rootless", [IN_VOLUMES, OWNERS_LOST], marks=pytest.mark.quick),
+        pytest.param(LIKE_NFS, "rootless", [IN_VOLUMES, OWNERS_LOST], marks=pytest.mark.core),
         (LIKE_NFS, "single ID", []),
         (LIKE_NFS, "traced", [("warning", "fsGroup and chown have no effect"), OWNERS_LOST]),
         (IGNORES_CHOWN, "rootless", [IN_VOLUMES, OWNERS_LOST]),

@@ -113,7 +113,7 @@ def test_clusters_nodes_and_contexts_are_named_as_in_kind(user: User) -> None:
     assert "metrics.k8s.io" not in user.kubectl("api-versions")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_kube_system_has_what_test_frameworks_and_scripts_look_for(user: User) -> None:
     for selector, count in (
         ("component in (etcd,kube-apiserver,kube-controller-manager,kube-scheduler)", 4),

@@ -169,7 +169,7 @@ def test_killed_pytest_run_leaks_no_processes(pytester: pytest.Pytester) -> None
     assert run_dir.running_pids(directory) == {}
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) -> None:
     (pytester.path / "test_it.py").write_text(
         "import pytest\n@pytest.mark.pybernetes(node=1)\ndef test_it(pyb): ...\n"

@@ -154,7 +154,7 @@ def world(tmp_path_factory):
         assert "pybernetes" not in run("nft", "list", "tables")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_policy_admits_only_allowed_clients_on_every_pod_address(world):
     node = world.spec.node_ip(1)
     balancer = world.kubectl("get", "svc/vault", "-o=jsonpath={.status.loadBalancer.ingress[0].ip}")

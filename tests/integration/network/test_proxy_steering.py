@@ -11,7 +11,7 @@ from pybernetes.services.proxy.relay.steering import Steering, attached
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 
-pytestmark = [pytest.mark.quick, pytest.mark.needs("root", "ip")]
+pytestmark = [pytest.mark.core, pytest.mark.needs("root", "ip")]
 
 SERVICES = "10.96.0.0/16"
 WEB = "10.96.0.20"

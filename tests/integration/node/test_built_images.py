@@ -84,7 +84,7 @@ def shell(tmp_path):
     return Shell(tmp_path)
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_an_image_is_built_before_its_cluster_exists(shell):
     shell.build("one")
     shell.layers.sweep(keep_bytes=0)  # as a node does under disk pressure

@@ -21,6 +21,7 @@ STARTS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("starter", ["container", "container without output", "exec"])
 @pytest.mark.parametrize("start", STARTS.values(), ids=STARTS)
 async def test_a_background_process_ends_with_its_container(tmp_path, start, starter):

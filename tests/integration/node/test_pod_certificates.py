@@ -78,7 +78,7 @@ def why(cluster: LocalCluster, name: str) -> str:
     return attempt(PYBERNETES, "why", f"pod/{name}", env=cluster.environment).stdout
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_pod_waits_for_its_signer_and_verifies_its_certificates(cluster: LocalCluster) -> None:
     name = "example.com/once"
     split = {"keyType": "ED25519", "keyPath": "tls.key", "certificateChainPath": "tls.crt"}

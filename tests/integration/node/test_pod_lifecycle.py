@@ -33,7 +33,7 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
         yield bench
 
 
-@pytest.mark.quick
+@pytest.mark.core
 async def test_termination_message_comes_from_the_file_or_the_log(node: PodBench) -> None:
     custom_path = "/dev/own-log"
     fall_back = {"terminationMessagePolicy": "FallbackToLogsOnError"}

@@ -116,7 +116,7 @@ while True:
 """
 
 
-@pytest.mark.quick
+@pytest.mark.core
 async def test_pod_is_ready_once_its_readiness_gates_are_true(node: PodBench) -> None:
     node.run("gated", SLEEP, readinessGates=[{"conditionType": "example.com/open"}])
     await node.watch_until(

@@ -14,7 +14,7 @@ from tests.support.image_layers import Entry, archive, folder, layer
 from tests.support.local_cluster import run
 from tests.support.unprivileged import IMITATED
 
-pytestmark = [pytest.mark.quick, pytest.mark.needs("root", "setpriv")]
+pytestmark = [pytest.mark.core, pytest.mark.needs("root", "setpriv")]
 CAPABILITY = f"{PREFIX}security.capability"
 
 

@@ -98,7 +98,7 @@ def pyb(user: RootlessUser, pyb_factory: Clusters) -> Iterator[Pyb]:
         yield pyb
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_a_pod_has_its_image_owners_a_private_address_and_a_layer_on_disk(
     user: RootlessUser, pyb: Pyb
 ) -> None:

@@ -80,6 +80,7 @@ def test_policy_guards_admission_itself_and_is_reloaded(start, tmp_path):
     until(lambda: create(api, "worse"), 201)
 
 
+@pytest.mark.core
 def test_webhook_mutates_from_the_first_request_on(start, tmp_path):
     tls, bundle = generated_chains.chain([], has_intermediate=False)
     patch = json.dumps([{"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}}])
@@ -102,6 +103,7 @@ def stopped(tmp_path_factory):
     server.stop_all()
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("plugin", "documents", "expected"),
     [

@@ -18,7 +18,7 @@ def both(start):
     return start(), start("--emulated-version=latest")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_the_default_is_not_the_latest(both):
     assert [each.get("/version")["minor"] for each in both] == ["36", "37"]
     for path in ("storagemigration.k8s.io/v1", "metrics.k8s.io/v1/nodes"):

@@ -13,7 +13,7 @@ from tests.support.signer_objects import certificate, issued, stub_request
 from tests.support.typed_client import TypedClient, rpc_error, secure_channel
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.quick
+pytestmark = pytest.mark.core
 
 GROUP = "certificates.k8s.io"
 NODE = "system:node:node-1"

@@ -40,6 +40,7 @@ def test_plaintext_and_untrusted_certificates_are_rejected(tmp_path: Path) -> No
             assert raised.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
+@pytest.mark.core
 def test_peer_with_a_certificate_for_another_name_is_rejected(tmp_path: Path) -> None:
     certificates = issuer(tmp_path / "pki", impostor="s3")
     with local_store(tmp_path, members=3, certificates=certificates, start=False) as store:

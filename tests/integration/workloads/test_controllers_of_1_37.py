@@ -19,7 +19,7 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.http_server import Handler, HttpServer
 from tests.support.signer_objects import stub_request
 
-pytestmark = [pytest.mark.quick, pytest.mark.needs("kubectl")]
+pytestmark = [pytest.mark.core, pytest.mark.needs("kubectl")]
 
 SCALED = """
 apiVersion: v1

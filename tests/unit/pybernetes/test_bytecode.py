@@ -41,6 +41,7 @@ def cache(tmp_path: Path) -> Path:
     return tmp_path / "cache" / "pybernetes" / "bytecode"
 
 
+@pytest.mark.core
 def test_a_module_is_compiled_only_when_it_changes(tmp_path: Path) -> None:
     first = install(tmp_path / "first", 1)
     assert [run(first), run(first)] == ["1 compiled", "1 cached"]
@@ -61,6 +62,7 @@ def test_an_installation_with_writable_bytecode_has_no_cache(tmp_path: Path, cac
     assert not cache.exists()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("directory", [".", "..", "../.."])
 def test_a_cache_that_others_can_replace_is_ignored(
     tmp_path: Path, cache: Path, directory: str

@@ -154,6 +154,7 @@ def index(index_settings, tmp_path, monkeypatch):
         yield server
 
 
+@pytest.mark.core
 def test_uv_is_downloaded_from_the_users_index_and_verified(index, tmp_path) -> None:
     download = importlib.import_module("uv_wheel").download
     download("1.2", index.settings, tmp_path / "uv")

@@ -60,6 +60,7 @@ def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> 
     assert run_tool(first, second).stdout == f"{same}\n"
 
 
+@pytest.mark.core
 def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> None:
     directory = tmp_path / "a"
     install(directory, "python3", (3, 9), is_optimised=True)
@@ -73,6 +74,7 @@ def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> Non
     assert run_tool(directory).stdout == f"{usable}\n"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("version", "cause"),
     [((3, 10), "No Python 3.11 or newer"), ((3, 15), "orjson needs glibc 2.39")],

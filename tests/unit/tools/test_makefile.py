@@ -12,6 +12,7 @@ from tests.support.local_cluster import attempt, run
 from tests.support.paths import ROOT
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("arguments", "exists", "stores"),
     [
@@ -50,6 +51,7 @@ def test_only_the_tests_install_their_dependencies(tmp_path: Path, target: str) 
     assert installed == ({".", ".[dev]"} if target == "test" else {"."})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("damage", ["none", "no pip", "no interpreter", "not installed"])
 def test_a_half_made_virtual_environment_is_repaired(tmp_path: Path, damage: str) -> None:
     directory = tmp_path / ".venv/bin"

@@ -18,6 +18,7 @@ def run(text: str, budget: int = BUDGET, **values: Any) -> Any:
     return environment.compile(text).evaluate(values, budget)[0]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "value"),
     [

@@ -122,6 +122,7 @@ async def test_events_are_rate_limited_per_object(client: ObjectsClient, fake: F
     assert [each.count for each in fake.list(Event)] == [26]
 
 
+@pytest.mark.core
 async def test_past_objects_are_forgotten_but_events_count_on_after_a_pause(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:

@@ -34,6 +34,7 @@ def test_a_log_rotates_without_losing_a_line_and_keeps_one_old_file(tmp_path):
     assert new.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.core
 def test_control_characters_from_clients_are_escaped(tmp_path):
     run(r"get_logger('t').info('denied', user='a\x1b[2J\r\x9bb\nlevel=info')", tmp_path / "a.log")
     (line,) = (tmp_path / "a.log").read_text().splitlines()

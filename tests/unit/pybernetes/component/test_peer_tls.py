@@ -33,12 +33,14 @@ async def outcome(server: ssl.SSLContext, tls: PeerTls) -> str:
     return ""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("oddity", HARMLESS)
 async def test_what_go_accepts_is_accepted(oddity: str) -> None:
     server, bundle = chain([oddity], has_intermediate=oddity.startswith("sent:"))
     assert await outcome(server, PeerTls(bundle)) == ""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("oddity", FATAL)
 async def test_what_go_refuses_is_refused_before_a_request_is_sent(oddity: str) -> None:
     server, bundle = chain([NAMESAKE, oddity], has_intermediate=False)
@@ -52,6 +54,7 @@ async def test_a_ca_needs_basic_constraints() -> None:
     assert await outcome(server, PeerTls(bundle)) == ""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("oddities", "expected"),
     [
@@ -67,6 +70,7 @@ async def test_the_error_names_the_cause(oddities: list[str], expected: str) -> 
     assert expected in await outcome(server, PeerTls(bundle))
 
 
+@pytest.mark.core
 async def test_a_server_may_change_between_kinds_of_chain() -> None:
     namesake, ca = chain([NAMESAKE], has_intermediate=False)
     with_intermediate, root = chain([], has_intermediate=True)
@@ -92,6 +96,7 @@ def test_a_bundle_without_a_valid_certificate_is_an_error() -> None:
         PeerTls(b"-----BEGIN CERTIFICATE-----\n\xff\n-----END CERTIFICATE-----\n")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "place", ["HOST_BUNDLES", "HOST_DIRECTORIES", "SSL_CERT_FILE", "SSL_CERT_DIR", ""]
 )

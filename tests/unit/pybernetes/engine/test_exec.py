@@ -51,6 +51,7 @@ async def use_sessions(terminals, count):
     await asyncio.sleep(0)  # the standard loop closes a transport in its next iteration
 
 
+@pytest.mark.sampled
 @LOOPS
 @TERMINALS
 def test_sessions_leave_no_descriptor(run, terminals):

@@ -33,6 +33,7 @@ def timestamps_in(path):
     return [entry.split()[0] for entry in path.read_text().splitlines()]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("read_bytes", [3, 4, LINE_BYTES_MAX + 1, 1 << 16])
 @pytest.mark.parametrize("case", ENTRIES)
 def test_entries_do_not_depend_on_the_size_of_reads(log, tmp_path, case, read_bytes):

@@ -187,6 +187,7 @@ def test_parse_error_describes_the_problem(data: bytes, message: str) -> None:
         names_of(data)
 
 
+@pytest.mark.core
 def test_client_identity_is_parsed_without_importing_cryptography() -> None:
     jane = named((NameOID.ORGANIZATION_NAME, "dev"), (NameOID.COMMON_NAME, "jane"))
     program = f"""

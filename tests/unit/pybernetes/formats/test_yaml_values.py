@@ -109,6 +109,7 @@ def test_non_json_or_too_deep_yaml_is_rejected(text: bytes) -> None:
         load(text)
 
 
+@pytest.mark.core
 def test_alias_expansion_is_limited() -> None:
     levels = [b"a0: &a0 [x,x,x,x,x,x,x,x,x]"]
     levels += [

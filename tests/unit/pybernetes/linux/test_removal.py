@@ -84,6 +84,7 @@ def test_owner_removes_directories_of_any_mode(tmp_path):
     assert [*tmp_path.iterdir()] == []
 
 
+@pytest.mark.core
 def test_tree_may_be_deeper_than_the_limits_of_paths_and_recursion(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for _ in range(1_500):

@@ -88,6 +88,7 @@ def test_flood_of_one_function_does_not_evict_the_results_of_another() -> None:
     assert quiet("a") is first
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("chars", [5_000, 50_000, MIB])
 def test_memoized_functions_share_one_limit_for_keys_and_results(chars: int) -> None:
     functions = [memoized(lambda text: text.upper()) for _ in range(5)]
@@ -101,6 +102,7 @@ def test_memoized_functions_share_one_limit_for_keys_and_results(chars: int) -> 
     assert retained_by(work) <= MEMOIZED_BYTES_MAX
 
 
+@pytest.mark.core
 def test_parsers_do_not_keep_large_inputs() -> None:
     def work() -> None:
         for number in range(20):

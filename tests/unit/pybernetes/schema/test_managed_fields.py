@@ -45,6 +45,7 @@ def field_set(field_paths: set[Path]) -> Fields:
     return fields
 
 
+@pytest.mark.core
 @given(PATHS, PATHS)
 def test_field_set_operations_match_python_sets(a: set[Path], b: set[Path]) -> None:
     assert set(fieldsets.paths(field_set(a))) == a
@@ -66,6 +67,7 @@ APPLIES = st.lists(
 )
 
 
+@pytest.mark.core
 @given(APPLIES, st.dictionaries(KEYS, st.just("0")))
 def test_forced_applies_of_a_map_match_the_model(
     applies: list[tuple[str, dict[str, str]]], first: dict[str, str]
@@ -232,6 +234,7 @@ PORTS = st.lists(
 )
 
 
+@pytest.mark.core
 @given(st.lists(st.tuples(st.sampled_from("abc"), PORTS), max_size=8))
 def test_forced_applies_of_a_list_match_the_model(
     applies: list[tuple[str, list[Tree]]],

@@ -223,6 +223,7 @@ ANY_PATCH_VALUE = st.recursive(
 )
 
 
+@pytest.mark.core
 @given(st.dictionaries(st.sampled_from(("containers", "volumes", "$patch")), ANY_PATCH_VALUE))
 def test_arbitrary_patch_merges_or_raises_value_error(patch: Json) -> None:
     with contextlib.suppress(ValueError):

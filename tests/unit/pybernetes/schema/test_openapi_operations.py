@@ -69,7 +69,7 @@ def parameters_of(path: Path, operation: Operation) -> set[str]:
     return {snake(name) for name in parameter_names}
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("place", GROUP_VERSIONS)
 def test_operation_parameters_match_the_official_client(place: tuple[str, str]) -> None:
     differences = {}

@@ -32,6 +32,7 @@ def random_trees(type_: Type) -> list[Json]:
     ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("type_", KINDS, ids=lambda type_: type_.name)
 def test_every_kind_round_trips_and_matches_google_protobuf(type_: Type) -> None:
     for tree in random_trees(type_):
@@ -144,6 +145,7 @@ def test_malformed_bytes_raise_wire_error(raw: bytes) -> None:
         wire.decode(POD, raw)
 
 
+@pytest.mark.core
 def test_truncated_or_corrupted_bytes_raise_only_wire_error() -> None:
     random = Random(1)
     rejected = 0

@@ -177,6 +177,7 @@ async def test_unread_stream_blocks_only_its_own_sender(world: Harness) -> None:
     assert sum(map(len, slow.calls)) == 2 * window
 
 
+@pytest.mark.core
 async def test_reset_stream_releases_its_connection_window(world: Harness) -> None:
     for _ in range(1000):
         stream_id, _ = world.request(end=False)

@@ -14,6 +14,7 @@ PAIRS = st.lists(
 )
 
 
+@pytest.mark.core
 @given(PAIRS)
 def test_metadata_round_trips_in_order(pairs: list[tuple[str, str | bytes]]) -> None:
     assert from_headers(to_headers(pairs)) == tuple(pairs)

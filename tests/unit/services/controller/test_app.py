@@ -157,6 +157,7 @@ async def test_dependents_of_a_deleted_deployment_are_garbage_collected(fake: Fa
     ]
 
 
+@pytest.mark.core
 async def test_controllers_recover_from_api_errors_and_a_server_restart(fake: FakeObjects) -> None:
     async with running(fake, leader_elect=False):
         fake.fail("Create", errors.Internal("disk full"), errors.Conflict("somebody was quicker"))
@@ -188,6 +189,7 @@ async def test_namespace_gets_its_service_account_and_is_deleted_with_content(
         await eventually(lambda: not fake.list(Namespace))
 
 
+@pytest.mark.core
 async def test_pods_of_an_unreachable_node_are_replaced(fake: FakeObjects) -> None:
     ready = [{"type": "Ready", "status": "True"}]
     fake.put(Node, {"metadata": {"name": "n", "uid": "n"}, "status": {"conditions": ready}})
@@ -226,6 +228,7 @@ async def test_nodes_get_no_noexecute_taint_while_all_are_not_ready(fake: FakeOb
         await eventually(lambda: effects() == {"NoSchedule"})
 
 
+@pytest.mark.core
 async def test_startup_grace_period_ends_with_the_first_node_lease(
     fake: FakeObjects,
 ) -> None:
@@ -237,6 +240,7 @@ async def test_startup_grace_period_ends_with_the_first_node_lease(
         await eventually(lambda: bool(fake.get(Node, "n").spec.taints))
 
 
+@pytest.mark.core
 async def test_pod_readiness_changes_are_batched_into_few_status_writes(fake: FakeObjects) -> None:
     count = 300
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -265,6 +269,7 @@ async def test_slow_start_stops_after_one_rejected_pod_create(fake: FakeObjects)
         assert fake.calls.count(("Create", "pods", "")) < 30
 
 
+@pytest.mark.core
 async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: FakeObjects) -> None:
     """Simulates an API server that is killed just after the controller has started."""
     fake.bookmarks_after = 2
@@ -278,6 +283,7 @@ async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: Fake
         await eventually(lambda: len(fake.list(Pod, "default")) == 2)
 
 
+@pytest.mark.core
 async def test_a_failed_create_is_retried_although_a_bookmark_is_lost(fake: FakeObjects) -> None:
     fake.bookmarks_after = 2
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
@@ -288,6 +294,7 @@ async def test_a_failed_create_is_retried_although_a_bookmark_is_lost(fake: Fake
     assert fake.bookmarks_after == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("version", ["1.36", "1.37"])
 async def test_only_1_37_asks_for_its_new_resources(fake: FakeObjects, version: str) -> None:
     new = {"clustertrustbundles", "podcertificaterequests"}

@@ -55,6 +55,7 @@ async def scrape_until(session: aiohttp.ClientSession, expected: str) -> int:
     return response[0]
 
 
+@pytest.mark.core
 async def test_only_the_leader_exports_state_metrics_even_after_failover(fake: FakeObjects) -> None:
     async with controller(fake) as first:
         assert await scrape_until(first, NODE) == 200

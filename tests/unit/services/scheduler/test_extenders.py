@@ -246,6 +246,7 @@ async def test_no_pod_is_preempted_for_a_pod_that_was_scheduled_meanwhile(
     assert terminating(fake) == ["old-1"]
 
 
+@pytest.mark.core
 async def test_pod_is_retried_after_repeated_extender_errors(
     fake: FakeObjects, tmp_path: Path
 ) -> None:

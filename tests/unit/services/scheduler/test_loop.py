@@ -191,6 +191,7 @@ async def test_scheduler_name_selects_the_profile(fake: FakeObjects) -> None:
     assert components == {"web-0": "even", "web-1": "packing"}
 
 
+@pytest.mark.core
 async def test_plugin_error_is_reported_on_its_pod_and_blocks_no_other(
     fake: FakeObjects,
 ) -> None:
@@ -238,6 +239,7 @@ async def test_binding_is_retried_after_unavailable_and_timeout_errors(fake: Fak
         await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
 
 
+@pytest.mark.core
 async def test_rejected_binding_forgets_the_assumed_pod_and_retries(
     fake: FakeObjects,
 ) -> None:
@@ -355,6 +357,7 @@ async def test_restarted_scheduler_does_not_preempt_again_while_victims_terminat
     assert terminating() == []
 
 
+@pytest.mark.core
 async def test_binding_conditions_delay_binding_and_a_failure_reallocates(
     fake: FakeObjects,
 ) -> None:

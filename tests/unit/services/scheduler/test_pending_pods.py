@@ -92,6 +92,7 @@ async def test_a_terminating_pod_frees_the_room_of_its_nomination(fake):
         await watch_until(fake, lambda: node_of(fake, "second") == "a")
 
 
+@pytest.mark.core
 async def test_a_shared_claim_is_deallocated_when_its_device_fails(fake):
     async with scheduling(fake):
         for name in ("first", "second"):
@@ -117,6 +118,7 @@ async def test_a_rejected_binding_removes_the_reservation(fake):
     assert [each.name for each in gpu(fake).status.reserved_for] == ["first"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("needs", [VOLUME, DEVICE])
 async def test_a_victim_that_is_not_bound_yet_is_requeued(fake, needs):
     async with scheduling(fake):

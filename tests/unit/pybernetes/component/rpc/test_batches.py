@@ -102,6 +102,7 @@ async def running(pairs, *, serves_batches=True, tls=None):
         await lab.rpc.drain(0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("serves_batches", [True, False])
 async def test_each_call_gets_its_own_result_and_is_counted(pairs, serves_batches):
     rng = random.Random(1)
@@ -133,6 +134,7 @@ async def test_slow_or_cancelled_call_does_not_hold_up_others(pairs):
         assert await lab.call(b"how") == b"batched"
 
 
+@pytest.mark.sampled
 async def test_lost_response_is_unavailable_and_the_stream_is_reopened(pairs):
     async with running(pairs) as lab:
         blocked = await lab.start_blocked_call()
@@ -142,6 +144,7 @@ async def test_lost_response_is_unavailable_and_the_stream_is_reopened(pairs):
         await lab.call_until(b"batched")
 
 
+@pytest.mark.core
 async def test_stream_moves_to_a_renewed_certificate_and_loses_no_call(pairs, tmp_path):
     ca = make_ca(tmp_path)
     tls = issue(ca, "client", ("old",), ("127.0.0.1",), tmp_path)
@@ -165,6 +168,7 @@ async def test_timeout_or_crash_fails_only_its_own_call(pairs):
         assert await blocked == b"block"
 
 
+@pytest.mark.sampled
 async def test_cancelled_calls_free_their_room(pairs):
     async with running(pairs) as lab:
         calls = [asyncio.ensure_future(lab.call(b"block")) for _ in range(CALLS_MAX)]

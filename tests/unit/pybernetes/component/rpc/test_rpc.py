@@ -84,6 +84,7 @@ async def test_a_client_certificate_is_the_callers_identity(
     await server.drain(0)
 
 
+@pytest.mark.sampled
 async def test_server_certificate_is_verified_against_server_name(
     tmp_path, pairs: tuple[Pair, Pair]
 ) -> None:

@@ -136,7 +136,7 @@ def random_object(rng: random.Random) -> Json:
     return rng.choice([*owners, *others, *pods * 8])
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(5))
 def test_incremental_updates_match_a_rebuilt_model_and_leak_nothing(seed: int) -> None:
     rng = random.Random(seed)

@@ -34,6 +34,7 @@ def commands(findings):
     return [step.rpartition(": ")[2] for each in findings for step in each.steps]
 
 
+@pytest.mark.core
 def test_no_rule_builds_a_command_of_its_own():
     """So each command has a known target and harm, and passes through `managers.choose`."""
     own = re.compile(r"kubectl |(^|: )(pybernetes down|sudo|rm) ")

@@ -71,6 +71,7 @@ def test_an_archive_is_a_standard_tar_file_with_sha256sums():
     )
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("data", [valid_archive(), pack(files())], ids=["gzip", "plain"])
 def test_truncation_or_corruption_never_yields_wrong_content(data):
     expected = read(data)

@@ -77,6 +77,7 @@ def unpack(frames, data_dir: Path) -> list[str]:
         return parts.unpack(["volumes"], data_dir, file, places)
 
 
+@pytest.mark.core
 def test_volumes_survive(tmp_path: Path) -> None:
     for seed in range(20):
         (volume := tmp_path / "a" / VOLUMES / f"pv-{seed}").mkdir(parents=True)
@@ -87,6 +88,7 @@ def test_volumes_survive(tmp_path: Path) -> None:
     assert len(before) > 300
 
 
+@pytest.mark.core
 @pytest.mark.needs("setfacl")
 def test_volumes_do_not_inherit_a_default_acl(tmp_path: Path) -> None:
     volume = tmp_path / "a" / VOLUMES / "pv"
@@ -99,7 +101,7 @@ def test_volumes_do_not_inherit_a_default_acl(tmp_path: Path) -> None:
         assert {ACCESS_ACL, DEFAULT_ACL}.isdisjoint(os.listxattr(path))
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("changed", ["a", "z", "."])
 def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) -> None:
     (volume := tmp_path / VOLUMES / "pv").mkdir(parents=True)
@@ -140,6 +142,7 @@ def test_the_owner_copies_what_nobody_may_read(tmp_path: Path) -> None:
     assert [described(tmp_path / each, holes=True) for each in "ab"] == [before, before]
 
 
+@pytest.mark.core
 def test_an_entry_that_cannot_be_saved_is_named(tmp_path: Path) -> None:
     deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (tree_stream.DEPTH_MAX + 1))
     deepest.mkdir(parents=True)
@@ -168,7 +171,7 @@ def frame(*values: object) -> bytes:
     return b"".join(parts.compress([msgspec.msgpack.encode(values)]))
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("records", "cause"),
     [
@@ -189,6 +192,7 @@ def test_invalid_records_are_refused(tmp_path: Path, records, cause: str) -> Non
     assert not list(tmp_path.rglob("escaped"))
 
 
+@pytest.mark.core
 def test_a_frame_cannot_fill_the_memory(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match="incomplete or too large"):
         unpack([("volume-bytes", frame(bytes(65 << 20)))], tmp_path / "copy")

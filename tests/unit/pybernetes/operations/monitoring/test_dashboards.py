@@ -113,11 +113,13 @@ def overridden(panel: dict, option: str) -> dict[str, Any]:
     }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", dashboards())
 def test_a_dashboard_is_valid(name: str) -> None:
     assert problems(dashboards()[name]) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "value", "problem"),
     [

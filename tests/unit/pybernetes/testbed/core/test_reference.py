@@ -179,6 +179,7 @@ def test_a_status_may_show_that_a_fault_is_over(status: Json, differs: bool) -> 
     assert bool(differences(learn(widget(), widget()), widget(status=status))) == differs
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("expected", ["True", "False", None])
 @pytest.mark.parametrize("found", ["True", "False", None])
 @pytest.mark.parametrize(

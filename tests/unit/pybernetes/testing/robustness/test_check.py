@@ -395,7 +395,7 @@ def _revision(response: tuple[float, pb.WatchResponse]) -> int:
     return response[1].header.revision
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize(
     "inject_fault", [lose_a_write, repeat_a_write, corrupt_a_response, reorder_writes]
 )

@@ -44,6 +44,7 @@ async def until_closed(reader: asyncio.StreamReader) -> None:
             await reader.read()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("stage", ["tcp", "http1", "http2"])
 async def test_oldest_unauthenticated_connection_is_closed_at_the_limit(
     serve: Any, files: TlsFiles, stage: str
@@ -80,6 +81,7 @@ async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: A
         assert await authenticated.response() == (200, b"ok")
 
 
+@pytest.mark.sampled
 async def test_http2_connection_with_pings_but_no_requests_is_closed(serve: Any) -> None:
     server = Server(limits=Limits(keepalive_s=0.05, handshake_timeout_s=1, anonymous_idle_s=0.1))
     port = await server.listen("127.0.0.1:0")

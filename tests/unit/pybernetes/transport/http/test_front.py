@@ -160,6 +160,7 @@ async def _report_certificate(request: Any, reply: Any) -> None:
     await reply.respond(200, (), f"{request.version} {text}".encode())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("alpn", ["h2", "http/1.1", ""])
 async def test_alpn_selects_the_protocol_and_the_client_certificate_is_exposed(
     serve: Any, files: dict[str, TlsFiles], alpn: str

@@ -1,6 +1,8 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 from pybernetes.formats.http1 import HttpError
 
 INTERNAL_ERROR = 2
@@ -117,6 +119,7 @@ async def test_unread_body_is_limited_to_its_stream_window(serve: Any) -> None:
         assert await peer.response(stream) == (200, b"%d" % size)
 
 
+@pytest.mark.sampled
 async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
     written = 0
 
@@ -144,6 +147,7 @@ async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
         assert await peer.response(stream) == (200, bytes(10_000_000))
 
 
+@pytest.mark.sampled
 async def test_large_response_arrives_intact(serve: Any) -> None:
     body = bytes(range(256)) * (20 << 12)
 

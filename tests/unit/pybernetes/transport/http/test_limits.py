@@ -52,6 +52,7 @@ async def test_handler_can_set_its_own_body_limit(serve: Any) -> None:
         assert await peer.response() == (413, b"mine")
 
 
+@pytest.mark.core
 async def test_unread_body_applies_backpressure(serve: Any) -> None:
     release = asyncio.Event()
 
@@ -166,6 +167,7 @@ async def test_slow_client_blocks_only_its_own_handler(serve: Any) -> None:
             assert written < 16 << 20
 
 
+@pytest.mark.core
 async def test_large_response_arrives_intact(serve: Any) -> None:
     body = bytes(range(256)) * (40 << 12)
 

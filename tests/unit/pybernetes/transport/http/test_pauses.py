@@ -42,6 +42,7 @@ async def outlast_the_stall_timeout(server):
     await eventually(lambda: server.front.connections_open <= 1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("request_head", [UPGRADE, LOG], ids=["upgrade", "log"])
 async def test_pausing_client_gets_everything(serve, request_head):
     async with serve(send_body, stall_s=0.05) as server:

@@ -1,6 +1,8 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 HEAD = b"GET /%b HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: shout\r\n\r\n"
 
 
@@ -41,6 +43,7 @@ async def test_upgrade_without_an_upgrade_request_is_400(serve: Any) -> None:
         assert response.startswith(b"HTTP/1.1 400 ")
 
 
+@pytest.mark.core
 async def test_upgraded_connection_applies_backpressure(serve: Any) -> None:
     release = asyncio.Event()
     received_bytes = 0

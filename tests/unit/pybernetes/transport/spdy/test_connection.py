@@ -158,6 +158,7 @@ def test_stream_ids_must_increase() -> None:
 texts = st.text(st.characters(min_codepoint=0x20, max_codepoint=0x7E), min_size=1, max_size=20)
 
 
+@pytest.mark.core
 @given(
     st.dictionaries(texts.map(str.lower), texts, max_size=8),
     st.lists(st.binary(max_size=200), max_size=8),

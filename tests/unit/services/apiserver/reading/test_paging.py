@@ -38,6 +38,7 @@ def entry(number: int) -> Entry:
     return Entry(f"{PREFIX}default/{name}", "default", raw, 1, no_fields)
 
 
+@pytest.mark.core
 @given(st.sets(st.integers(0, 99)), st.integers(1, 30), st.lists(st.integers(0, 99), max_size=30))
 def test_pages_list_each_object_once_despite_concurrent_writes(
     numbers: set[int], limit: int, written: list[int]

@@ -247,6 +247,7 @@ def test_malformed_protobuf_is_refused() -> None:
             decode(body, protobuf.MEDIA_TYPE, type_, WARN)
 
 
+@pytest.mark.core
 def test_corrupted_protobuf_raises_only_bad_request() -> None:
     type_ = kind("", "Pod")
     random = Random(2)

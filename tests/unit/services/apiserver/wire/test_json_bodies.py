@@ -68,6 +68,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.core
 @given(VALUES, st.booleans())
 def test_valid_json_has_no_errors(value: object, indented: bool) -> None:
     text = json.dumps(value, indent=2 if indented else None).encode()

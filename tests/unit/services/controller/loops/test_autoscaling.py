@@ -112,6 +112,7 @@ def test_a_vpa_evicts_one_of_two_pods_that_request_too_little(cluster, kind, mem
     cluster.delete(Vpa, "web")
 
 
+@pytest.mark.core
 def test_a_vpa_reports_a_target_of_an_unknown_kind(cluster):
     cluster.put(Vpa, "web", spec={"targetRef": target(Pod)})
     assert 'no matches for kind "Pod"' in cluster.get(Vpa, "web").status.conditions[0].message

@@ -153,6 +153,7 @@ def test_changing_or_deleting_a_rule_cancels_its_evictions(tolerant, spec, expec
     assert tolerant.events("DeviceTaintManagerEviction") == ["Cancelling deletion"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(12))
 def test_a_rule_evicts_and_counts_exactly_the_intolerant_pods_of_its_devices(start, seed):
     rng = random.Random(seed)

@@ -118,6 +118,7 @@ def test_a_migration_waits_a_minute_for_its_resource(cluster, appears):
     assert status(cluster) == ({"Succeeded": "Migration completed"} if appears else failed)
 
 
+@pytest.mark.sampled
 @pytest.mark.invariant
 @pytest.mark.parametrize("seed", range(20))
 def test_stored_versions_shrink_only_after_every_object_is_patched_despite_faults(cluster, seed):

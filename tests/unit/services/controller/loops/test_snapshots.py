@@ -56,6 +56,7 @@ def is_kept(obj):
     return obj.metadata.deletion_timestamp is None
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay_s", [0, 0.9])
 def test_a_deleted_snapshot_stays_until_a_waiting_claim_is_restored(cluster, delay_s):
     take_snapshot(cluster)
@@ -97,6 +98,7 @@ def test_nothing_is_restored_from_a_snapshot_whose_crd_is_deleted(cluster):
     assert cluster.get(Pvc, "restored").spec.volume_name == ""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("spec", "text"),
     [

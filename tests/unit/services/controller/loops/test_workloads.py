@@ -51,6 +51,7 @@ def test_replicas_are_adopted_replaced_and_scaled_down(start, kind, selector):
     cluster.delete(kind, "web")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("error", [errors.Unavailable, errors.Timeout, errors.Internal])
 @pytest.mark.parametrize(("kind", "manifest"), [(Job, JOB), (ReplicaSet, workload())])
 def test_a_pod_is_created_once_although_the_response_is_lost(start, kind, manifest, error):

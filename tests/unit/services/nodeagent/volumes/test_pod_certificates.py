@@ -84,6 +84,7 @@ async def bench():
         bench.informers.stop()
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(3))
 async def test_pod_always_has_a_valid_certificate_with_its_key(bench, seed):
     rng = random.Random(seed)

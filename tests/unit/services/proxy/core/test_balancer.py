@@ -3,6 +3,8 @@
 import random
 from collections import Counter
 
+import pytest
+
 from pybernetes.services.proxy.core import balancer as module
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import EJECTION_INITIAL_S, EJECTION_MAX_S, Outliers
@@ -121,6 +123,7 @@ def test_session_affinity_survives_a_route_update_unless_its_backend_is_removed(
     assert world.balancer.pick("client", 2.0) == others[1]
 
 
+@pytest.mark.core
 def test_session_affinity_table_is_bounded() -> None:
     world = Harness(A, B, affinity_s=60)
     for number in range(module.CLIENTS_MAX + 10):

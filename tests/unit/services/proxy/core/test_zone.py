@@ -394,6 +394,7 @@ def test_overlong_name_drops_only_its_own_record() -> None:
     assert negative_rcode(dns_zone, "far.shop.svc.cluster.local") == "NXDOMAIN"
 
 
+@pytest.mark.core
 def test_response_never_exceeds_the_tcp_message_size_limit() -> None:
     endpoints = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())

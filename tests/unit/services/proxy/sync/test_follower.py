@@ -162,6 +162,7 @@ async def measure_one_change(count: int) -> tuple[int, int]:
     return lines, peak_bytes
 
 
+@pytest.mark.core
 async def test_sync_cost_is_independent_of_the_number_of_services() -> None:
     await measure_one_change(1)  # warm up the process's caches
     few = await measure_one_change(50)

@@ -173,6 +173,7 @@ def test_late_nomination_does_not_unassign_an_assumed_pod() -> None:
     assert world.cluster.node_of("promised") == "a"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
 def test_victim_set_is_sufficient_and_minimal(seed: int) -> None:
     rng = random.Random(seed)

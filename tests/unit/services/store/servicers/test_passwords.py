@@ -1,3 +1,5 @@
+import pytest
+
 from pybernetes.services.store.servicers import passwords
 
 
@@ -12,6 +14,7 @@ def test_empty_hash_matches_no_password() -> None:
     assert not passwords.matches("", b"")
 
 
+@pytest.mark.core
 def test_equal_passwords_get_different_salted_hashes() -> None:
     assert passwords.hash_password("secret") != passwords.hash_password("secret")
     assert b"secret" not in passwords.hash_password("secret")

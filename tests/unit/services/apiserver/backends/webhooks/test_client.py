@@ -122,6 +122,7 @@ def test_a_response_may_be_yaml_or_have_invalid_utf8(body: bytes) -> None:
     assert responses.read(200, "text/plain", body) == {"a": "b\ufffd"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("response", "kind", "expected"),
     [

@@ -100,6 +100,7 @@ def test_issued_certificate_must_match_the_request(validator: Validator, changes
     assert_result(validator.update_errors(REQUEST, {"status": status}, "status"), expected)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(3))
 def test_corrupt_der_causes_only_validation_errors(validator: Validator, seed: int) -> None:
     random = Random(seed)

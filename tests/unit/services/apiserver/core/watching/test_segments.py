@@ -3,6 +3,7 @@
 import gzip
 from collections.abc import Mapping
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ def keys_below(segments: Segments, prefix: str, after: str = "") -> list[str]:
     return [each.key for segment in segments.below(prefix, after) for each in segment.entries]
 
 
+@pytest.mark.core
 @given(
     st.lists(KEYS, max_size=60),
     st.lists(st.tuples(st.booleans(), KEYS), max_size=120),

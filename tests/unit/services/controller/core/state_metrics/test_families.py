@@ -317,6 +317,7 @@ def test_label_values_are_escaped(text: str) -> None:
     assert escaped_sample.labels == dict.fromkeys(keys, text) | {"owner_is_controller": "false"}
 
 
+@pytest.mark.core
 def test_output_is_chunked_even_for_metric_families_without_series() -> None:
     pods = [builders.pod(f"web-{number}") for number in range(3 * CHUNK_STEPS)]
     chunks = list(render(PODS, pods))

@@ -121,6 +121,7 @@ def test_request_head_limits_are_enforced_at_the_boundary() -> None:
     assert [read([POST + b"A: b\r\n" * n + b"\r\n"])[1] for n in counts] == [0, 431]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_request", [True, False])
 def test_parsing_is_independent_of_chunk_boundaries(is_request: bool) -> None:
     accepted = 0
@@ -131,6 +132,7 @@ def test_parsing_is_independent_of_chunk_boundaries(is_request: bool) -> None:
     assert accepted > CASES / 2
 
 
+@pytest.mark.core
 def test_forwarded_requests_parse_identically_in_a_reference_parser() -> None:
     for data, _ in mutations(REQUESTS):
         for request, body, trailers in read([data])[0]:

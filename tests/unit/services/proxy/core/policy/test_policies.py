@@ -212,6 +212,7 @@ def test_nftables_chains_are_bounded_and_shrink(monkeypatch):
     assert state.compiler.layout[1:] == (1, 1)
 
 
+@pytest.mark.core
 def test_update_and_packet_costs_are_independent_of_the_policy_count():
     def costs(count):
         state = given.state()
