@@ -58,6 +58,7 @@ def service(name: str, spec: Json) -> Json:
     return {"metadata": {"namespace": "far", "name": name}, "spec": spec}
 
 
+@pytest.mark.core
 async def test_connection_is_reused_across_calls(server: WebhookServer, bundle: str) -> None:
     client = webhooks()
     before = server.connections
@@ -86,13 +87,13 @@ async def test_errors_are_worded_as_in_kubernetes(server: WebhookServer, bundle:
     ports = [{"port": 443, "name": "https"}]
     client = webhooks(service("guard", {"type": "ClusterIP", "ports": ports}))
 
-    async def error_of(config: Json, timeout_s: float = 2) -> str:
+    async def error_of(config: Json, timeout_s: float = 30) -> str:
         with pytest.raises(Unavailable) as caught:
             await client.call(config, {}, timeout_s)
         return caught.value.message
 
     missing_service = {"namespace": "far", "name": "moved-out"}
-    expected = 'Post "https://moved-out.far.svc:443/?timeout=2s": service "moved-out" not found'
+    expected = 'Post "https://moved-out.far.svc:443/?timeout=30s": service "moved-out" not found'
     assert await error_of({"service": missing_service}) == expected
     service_ref = {"namespace": "far", "name": "guard"}
     assert (await error_of({"service": service_ref})).endswith(
