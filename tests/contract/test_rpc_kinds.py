@@ -105,6 +105,7 @@ async def test_server_streaming_call(pairing: Pairing, method: str) -> None:
         assert [part async for part in split(b"", timeout=10)] == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("method", ["Join", "JoinByRead"])
 async def test_client_streaming_call(pairing: Pairing, method: str) -> None:
     async with pairing.connected(HANDLERS) as channel:

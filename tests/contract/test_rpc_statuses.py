@@ -253,6 +253,7 @@ async def test_exception_after_messages_becomes_status_unknown(pairing: Pairing)
         assert error.value.code() is Code.UNKNOWN
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [0, 1, 100_000])
 async def test_serializers_handle_messages_of_any_size(pairing: Pairing, size: int) -> None:
     def parse(raw: bytes) -> list[str]:

@@ -121,6 +121,7 @@ async def test_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str)
         assert await blocking.wait_ended() == ["cancelled"]
 
 
+@pytest.mark.sampled
 async def test_handler_sees_the_remaining_time(pairing: Pairing) -> None:
     async def look(request: bytes, context: Any) -> bytes:
         remaining_s = context.time_remaining()
@@ -143,6 +144,7 @@ async def test_expired_deadline_fails_the_call_immediately(pairing: Pairing) -> 
         await channel.channel_ready()  # asyncio leaks a connection accepted during loop shutdown
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 async def test_client_cancellation_cancels_the_handler(pairing: Pairing, kind: str) -> None:
     blocking = BlockingHandlers()
@@ -245,6 +247,7 @@ async def test_connection_loss_ends_the_call_on_both_sides(pairing: Pairing, kin
         assert await blocking.wait_ended() == ["cancelled"]
 
 
+@pytest.mark.sampled
 async def test_channel_reconnects_after_connection_loss(pairing: Pairing) -> None:
     blocking = BlockingHandlers()
     blocking.release.set()

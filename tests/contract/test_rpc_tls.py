@@ -78,6 +78,7 @@ async def test_client_certificate_from_another_ca_is_rejected(
         assert await failure_code(channel) is Code.UNAVAILABLE
 
 
+@pytest.mark.sampled
 async def test_server_certificate_from_another_ca_is_rejected(
     pairing: Pairing, ca: CertificateAuthority, tmp_path: Path
 ) -> None:
@@ -114,6 +115,7 @@ async def test_client_can_override_the_expected_server_name(
         assert await call_identify(channel) == b"alice by ssl"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_server_tls", [True, False])
 async def test_plaintext_and_tls_peers_cannot_connect(
     pairing: Pairing, ca: CertificateAuthority, is_server_tls: bool

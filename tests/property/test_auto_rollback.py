@@ -161,6 +161,7 @@ def test_a_bad_release_is_tried_twice_and_then_waits(kind, crashes, lags):
     assert outcome(world, kind) == ("v2", ["v2", "v2"], 2)
 
 
+@pytest.mark.sampled
 @KINDS
 @pytest.mark.parametrize(
     ("minutes", "expected"), [(4, ("v1", ["v1", "v1"], 1)), (6, ("v2", [], 0))]

@@ -107,6 +107,7 @@ def test_the_exceptions_of_an_ip_block_stay_inside_it(copy):
         assert IPv4Network(block["except"][0]).subnet_of(IPv4Network(block["cidr"]))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "form",
     [

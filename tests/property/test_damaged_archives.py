@@ -111,6 +111,7 @@ async def test_a_damaged_archive_loads_whole_or_not_at_all(tmp_path, make_files,
         assert message is None or CAUSE.search(message), damage
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["manifest.json", "index.json"])
 @pytest.mark.parametrize(
     "text",

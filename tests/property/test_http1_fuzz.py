@@ -212,7 +212,7 @@ def parse_with_h11(data: bytes) -> tuple[ParsedRequests, bool]:
         return requests, True
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(20))
 async def test_malformed_input_yields_valid_responses_or_a_close(seed: int) -> None:
     rng = random.Random(seed)

@@ -210,6 +210,7 @@ def test_pods_deleted_by_the_job_controller_are_not_failures(
     assert done.status.succeeded == completions
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(COUNTS, COUNTS, st.integers(0, 2), FAULTS)
 def test_indexed_job_converges_despite_faults(

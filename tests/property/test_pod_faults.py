@@ -146,7 +146,7 @@ class Node(PodBench):
         return any(each.ready for each in self.pod(name).status.container_statuses)
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", range(20))
 async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(pod_actions, "HOOK_RETRIES_MAX", FAULTS_MAX)
@@ -209,6 +209,7 @@ async def test_an_error_is_an_event_of_its_pod_alone(tmp_path, call, reason, pre
     assert node.starts == {"sick": 1, "well": 1}
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_a_hook_that_can_never_run_does_not_block_its_pod(tmp_path, monkeypatch, is_deleted):
     monkeypatch.setattr(boundaries, "RESTART_MAX_S", 10 if is_deleted else 0.001)

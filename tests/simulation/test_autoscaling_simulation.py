@@ -8,7 +8,7 @@ from tests.support.simulated_autoscaling.history import HOSTNAME, REQUIRED, Hist
 from tests.support.simulated_autoscaling.run import run
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("seed", [5, 22, 23, 172, 931])
 def test_the_cluster_shrinks_to_a_fixed_point(seed: int) -> None:
     assert run(seed)["removed"] > 0

@@ -52,6 +52,7 @@ def test_a_gitops_tool_gets_fewer_and_fewer_attempts():
     assert (serving, len(reasons)) == ([0], 6), "in 20 minutes"
 
 
+@pytest.mark.core
 def test_a_config_map_that_changed_with_the_release_is_named():
     serving, _, message = outcome(Release(1, "typo"))
     assert serving == [0]

@@ -4,6 +4,8 @@ import re
 from fnmatch import fnmatch
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).parents[1]
 HAS_TESTS = re.compile(r"^(async def test_|def test_|class Test[A-Z])", re.MULTILINE)
 RUN_BY_NAME = {
@@ -24,6 +26,7 @@ def is_collected(path, config):
     return matches(path.name, config.getini("python_files")) and not is_skipped
 
 
+@pytest.mark.core
 def test_every_file_with_tests_is_collected(pytestconfig):
     files = [path for path in TESTS.rglob("*.py") if HAS_TESTS.search(path.read_text())]
     relative_paths = [path.relative_to(TESTS) for path in files]

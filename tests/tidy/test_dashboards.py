@@ -3,11 +3,14 @@
 import re
 import sys
 
+import pytest
+
 from tests.support.local_cluster import run
 from tests.support.paths import ROOT
 from tests.support.prometheus import alert_rules
 
 
+@pytest.mark.core
 def test_the_dashboards_are_up_to_date() -> None:
     run(sys.executable, ROOT / "tools" / "dashboards", "--check")
 

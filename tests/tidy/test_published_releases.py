@@ -21,6 +21,7 @@ def test_every_difference_has_a_reason(differences):
     assert [text for text in differences if not TOOL["reason_of"](text)] == []
 
 
+@pytest.mark.core
 def test_every_reason_explains_a_difference(differences):
     patterns = [pattern for each in TOOL["reasons"]().values() for pattern in each]
     assert [one for one in patterns if not any(re.fullmatch(one, d) for d in differences)] == []

@@ -81,6 +81,7 @@ def test_breaking_change_is_reported_and_cannot_be_released(
     assert check(RELEASED) == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("old", "new"),
     [

@@ -158,6 +158,7 @@ def test_services_are_imported_only_through_pybernetes_services() -> None:
     ] == []
 
 
+@pytest.mark.core
 def test_each_kubernetes_key_is_defined_in_one_module() -> None:
     """A key that several modules use belongs in `pybernetes.machinery.well_known`."""
     key = re.compile(r'"([a-z0-9.-]*(?:kubernetes|k8s)\.io/(?!v\d)[\w.-]+)"')
@@ -225,6 +226,7 @@ def test_product_code_creates_only_our_task_group() -> None:
     assert [path for path in product if asyncios.search((ROOT / path).read_text())] == []
 
 
+@pytest.mark.core
 def test_product_code_gives_no_pipe_to_the_event_loop() -> None:
     """uvloop closes such a descriptor twice; use `add_reader` and `add_writer`."""
     product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]

@@ -11,7 +11,7 @@ import yaml
 from pybernetes.services.apiserver.storage.etcd import Etcd
 from tests.support.apiserver_process import ApiServerProcess
 
-pytestmark = pytest.mark.quick
+pytestmark = pytest.mark.core
 
 PATH = "/api/v1/namespaces/default/secrets"
 

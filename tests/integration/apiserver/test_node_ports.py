@@ -43,7 +43,7 @@ def refusal(server: ApiServerProcess, node_port: int, **spec: Any) -> str:
     return reply.get("message", "").rpartition("provided port is ")[2][:17]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_a_load_balancer_without_allocation_owns_its_node_ports(server: ApiServerProcess) -> None:
     server.request("POST", SERVICES, service("a", 30011, **MANUAL))
     server.request("POST", SERVICES, service("b", 30012, type="LoadBalancer"))

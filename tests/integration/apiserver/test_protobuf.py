@@ -69,7 +69,7 @@ def deployment(name: str) -> Json:
     }
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_every_verb_supports_protobuf(api: ApiServerProcess) -> None:
     created = protobuf_request(api, "POST", DEPLOYMENTS, deployment("web"))
     assert (created["code"], created["spec"]["replicas"]) == (201, 0)

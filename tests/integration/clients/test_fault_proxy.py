@@ -100,7 +100,7 @@ def outcomes(proxy: FaultProxy) -> list[tuple[str, str, int, str]]:
     ]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 async def test_a_failed_write_does_not_happen_and_one_with_a_lost_response_does(
     proxy: FaultProxy, operator: Maps, admin: Maps
 ) -> None:

@@ -53,7 +53,7 @@ async def run(root: Path, files: dict[str, str], target: Target) -> list[str]:
     return [each.removeprefix(f"{root}/") for each in unmet]
 
 
-@pytest.mark.quick
+@pytest.mark.core
 async def test_steps_write_and_assert_as_in_kuttl(tmp_path: Path, target: Target) -> None:
     script = "{script: 'test -s $KUBECONFIG && echo $NAMESPACE > out'}"
     cel = f"resourceRefs: [{{{A}, ref: a}}], assertAll: [{{celExpr: size(a.data) == 2}}]"

@@ -56,7 +56,7 @@ def restore(store: LocalStore, backup: Path, *flags: str) -> None:
         assert output.startswith(f"restored {member.name} of cluster ")
 
 
-@pytest.mark.quick
+@pytest.mark.core
 def test_etcdctl_and_snapshot_save_produce_equal_backups(backup: Path) -> None:
     saved = backup.with_name("by-etcdctl")
     own_status, etcdctl_status = (

@@ -49,6 +49,7 @@ def test_a_module_is_compiled_only_when_it_changes(tmp_path: Path) -> None:
     assert not (first / "__pycache__").exists()
 
 
+@pytest.mark.core
 def test_a_new_installation_prunes_the_deleted_ones(tmp_path: Path, cache: Path) -> None:
     for name in ("kept", "deleted"):
         run(install(tmp_path / name, 1))

@@ -16,6 +16,7 @@ async def fail_after(steps):
     raise OSError("failed")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("task_steps", range(3))
 @pytest.mark.parametrize("block_steps", range(5))
 @pytest.mark.parametrize("requests", [0, pytest.param(1, marks=before_3_13)])

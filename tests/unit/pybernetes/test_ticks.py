@@ -8,6 +8,7 @@ from pybernetes.tasks import until_tick_s
 from tests.support.loop import simulate
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("period_s", [0.1, 0.5, 2, 10])
 def test_tasks_run_once_in_each_period_at_the_same_times(period_s):
     async def times_s(rng):

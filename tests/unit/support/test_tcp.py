@@ -64,6 +64,7 @@ def run_scenario(scenario: Scenario, seeds: int = 20) -> None:
             runner.run(main(seed))
 
 
+@pytest.mark.core
 def test_bytes_arrive_in_order_and_get_responses() -> None:
     async def scenario(network: Network) -> None:
         reader, writer = await network.connect()

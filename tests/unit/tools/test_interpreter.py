@@ -50,6 +50,7 @@ def test_sole_available_interpreter_is_selected(tmp_path: Path) -> None:
     assert run_tool(tmp_path / "a", tmp_path / "none").stdout == f"{only}\n"
 
 
+@pytest.mark.core
 def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> None:
     first = tmp_path / "a"
     second = tmp_path / "b"
@@ -74,7 +75,7 @@ def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> Non
     assert run_tool(directory).stdout == f"{usable}\n"
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("version", "cause"),
     [((3, 10), "No Python 3.11 or newer"), ((3, 15), "orjson needs glibc 2.39")],

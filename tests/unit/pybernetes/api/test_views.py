@@ -50,6 +50,7 @@ def test_irregular_json_field_name_round_trips() -> None:
     assert msgspec.json.decode(raw, type=core_v1.DaemonEndpoint) == endpoint
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("served", scheme.load().resources(), ids=lambda r: r.resource.plural)
 def test_every_resource_has_a_view_with_every_field(served: scheme.ResourceType) -> None:
     module = importlib.import_module(f"pybernetes.api.{served.type.package.replace('.', '_')}")

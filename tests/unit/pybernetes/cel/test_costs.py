@@ -20,6 +20,7 @@ SELF = types.object_of(
 )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "cost"),
     [

@@ -7,6 +7,7 @@ from pybernetes.cluster.plan import listeners, processes
 from pybernetes.cluster.spec import ClusterSpec, load, reconcile, save
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("command", [["up"], ["join", "host"]])
 def test_the_file_defaults_to_the_one_that_docker_uses(command, tmp_path, monkeypatch):
     def parsed(*flags):

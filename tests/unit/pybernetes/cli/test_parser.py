@@ -8,6 +8,7 @@ import pybernetes
 from pybernetes.cli.main import COMMANDS, main
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "message"),
     [
@@ -31,6 +32,7 @@ def test_a_usage_error_names_the_closest_word(command, message, capsys, monkeypa
     assert capsys.readouterr().err.splitlines()[0].partition(": error: ")[2] == message
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("words", [[], ["help"], ["--help"]])
 def test_help_lists_each_command_once(words, capsys):
     with pytest.raises(SystemExit, match="0"):

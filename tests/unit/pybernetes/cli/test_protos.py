@@ -9,6 +9,7 @@ from grpc_tools import protoc
 from pybernetes.cli.main import main
 
 
+@pytest.mark.core
 def test_protoc_compiles_the_written_files(tmp_path: Path) -> None:
     out = tmp_path / "new" / "protos"
     assert [main(["protos", str(out)]) for _ in range(2)] == [0, 0]

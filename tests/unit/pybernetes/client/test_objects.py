@@ -136,6 +136,7 @@ async def test_list_returns_all_pages(
     assert names == [f"node-{i}" for i in range(5)]
 
 
+@pytest.mark.core
 async def test_client_does_not_keep_a_type_alive(client: ObjectsClient) -> None:
     class Temporary(Pod, frozen=True):
         pass

@@ -18,6 +18,7 @@ from tests.support.random_trees import tree_of
 KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, CustomResourceDefinition)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @pytest.mark.parametrize("managed_fields", [True, False])
 def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: bool) -> None:

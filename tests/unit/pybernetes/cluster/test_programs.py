@@ -18,6 +18,7 @@ print(Path("/proc/self/cmdline").read_text().rstrip("\\0"), Path("/proc/self/com
 """
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("command", ["short", "pybernetes-nodeagent " + "--flag=value " * 40])
 def test_process_title_is_set(command: str) -> None:
     result = subprocess.run(

@@ -33,6 +33,7 @@ def test_a_flag_of_up_sets_its_setting_and_no_other(name):
     assert given_values(arguments, SETTINGS) == values
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", SETTINGS)
 def test_a_setting_survives_an_up_without_its_flag(name, tmp_path):
     spec = ClusterSpec(tmp_path, **{name: other_value(name)})
@@ -40,6 +41,7 @@ def test_a_setting_survives_an_up_without_its_flag(name, tmp_path):
     assert reconcile(load(tmp_path), ClusterSpec(tmp_path), frozenset()) == spec
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", SETTINGS)
 def test_a_change_is_applied_or_refused_but_never_ignored(name, tmp_path):
     saved = ClusterSpec(tmp_path, etcd_servers="http://etcd:2379")

@@ -96,7 +96,7 @@ def test_a_bundle_without_a_valid_certificate_is_an_error() -> None:
         PeerTls(b"-----BEGIN CERTIFICATE-----\n\xff\n-----END CERTIFICATE-----\n")
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize(
     "place", ["HOST_BUNDLES", "HOST_DIRECTORIES", "SSL_CERT_FILE", "SSL_CERT_DIR", ""]
 )

@@ -49,6 +49,7 @@ async def find(path, name="nginx"):
     return error or [(each.user, each.password, each.token) for each in logins]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("config", "name", "expected"),
     [
@@ -78,6 +79,7 @@ async def test_a_helper_may_have_an_identity_token_or_no_login(configure):
     assert await find(configure(config, missing)) == [("ann", "b", "")]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("config", "script", "message"),
     [

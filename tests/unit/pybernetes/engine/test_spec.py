@@ -26,6 +26,7 @@ def test_the_spec_of_a_container_that_0_3_0_traces_is_read():
     assert spec.labels["image"] == "web"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("module", ["shim.server", "shim.traced.tracer", "images.unpack"])
 def test_a_bare_interpreter_loads_only_the_engine_and_system_calls(module):
     code = (

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from pybernetes.formats import channels
 
 
+@pytest.mark.core
 @given(st.sampled_from(channels.WEBSOCKET_PROTOCOLS), st.integers(0, 9), st.binary())
 def test_framing_round_trips(protocol: str, channel: int, data: bytes) -> None:
     framing = channels.framing(protocol)

@@ -100,6 +100,7 @@ def test_the_number_of_warnings_is_limited() -> None:
 WORDS = 'rewrite name regex hosts forward import kubernetes stop . , { } " "" \\ # ( {1} ::1 é'
 
 
+@pytest.mark.core
 @given(strategies.lists(strategies.sampled_from([*WORDS.split(), "\n", "\0"])))
 def test_any_text_is_parsed_or_refused(words: list[str]) -> None:
     for key in ("a.override", "a.server"):

@@ -86,6 +86,7 @@ def named(*pairs: tuple[x509.ObjectIdentifier, str]) -> x509.Name:
     return x509.Name([x509.NameAttribute(kind, value) for kind, value in pairs])
 
 
+@pytest.mark.core
 @given(RDNS, st.lists(ALTERNATIVES, max_size=4))
 def test_parsed_names_match_cryptography(
     relatives: list[x509.RelativeDistinguishedName], alternatives: list[x509.GeneralName]

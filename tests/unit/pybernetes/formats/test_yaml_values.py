@@ -41,6 +41,7 @@ def quoted(writer: Writer, text: str) -> yaml.ScalarNode:
 Writer.add_representer(str, quoted)
 
 
+@pytest.mark.core
 @given(JSON)
 @example("0E0")
 def test_pyyaml_output_round_trips(value: Any) -> None:

@@ -46,6 +46,7 @@ def outcome(call: Any) -> str:
         return type(error).__name__ + (str(error) if isinstance(error, TypeError) else "")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("frozen", [True, False])
 @pytest.mark.parametrize("slots", [True, False])
 @pytest.mark.parametrize("kw_only", [True, False])

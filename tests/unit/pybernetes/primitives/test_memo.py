@@ -54,6 +54,7 @@ def test_size_of_a_cycle_is_above_the_limit() -> None:
     assert size_of(cycle) > MEMOIZED_BYTES_MAX
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(10))
 def test_bounded_cache_returns_the_last_value_or_none_and_stays_in_its_limit(seed: int) -> None:
     rng = random.Random(seed)

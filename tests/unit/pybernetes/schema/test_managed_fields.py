@@ -56,6 +56,7 @@ def test_field_set_operations_match_python_sets(a: set[Path], b: set[Path]) -> N
     assert set(fieldsets.paths(fieldsets.without(field_set(a), field_set(b)))) == a - below
 
 
+@pytest.mark.core
 @given(PATHS)
 def test_field_set_has_a_canonical_form(a: set[Path]) -> None:
     assert field_set(a) == fieldsets.union(field_set(a), field_set(a))
@@ -105,6 +106,7 @@ def applied(
     return managed.applied(MAP, live, config, managers, key, "t", ignored={}, force=force)
 
 
+@pytest.mark.core
 @given(st.dictionaries(KEYS, st.just("1")), st.dictionaries(KEYS, st.sampled_from("12")))
 def test_apply_without_force_conflicts_on_changed_fields(
     first: dict[str, str], second: dict[str, str]

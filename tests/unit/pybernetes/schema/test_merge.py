@@ -247,6 +247,7 @@ SPECS = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.core
 @given(SPECS, SPECS)
 def test_merge_is_idempotent_and_does_not_mutate_its_arguments(current: Json, patch: Json) -> None:
     before = copy.deepcopy((current, patch))

@@ -35,6 +35,7 @@ def test_a_stored_object_that_does_not_fit_the_schema_loses_nothing(tree):
     assert served("core.v1.Event", tree).items() >= tree.items()
 
 
+@pytest.mark.core
 def test_both_forms_agree_and_normalising_undoes_them():
     random = Random(1)
     for resource in scheme.load().resources():

@@ -16,6 +16,7 @@ def references(document: Any) -> set[str]:
     return set(re.findall(r'"\$ref": "(.*?)"', json.dumps(document)))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("place", LOADED.group_versions())
 def test_every_reference_resolves(place: tuple[str, str]) -> None:
     document = openapi.document(LOADED, *place)
@@ -80,6 +81,7 @@ def test_a_group_that_is_not_served_has_no_document() -> None:
         openapi.document(LOADED, "meta.k8s.io", "v1")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("place", LOADED.group_versions())
 def test_every_schema_and_property_has_a_description(place: tuple[str, str]) -> None:
     schemas = openapi.document(LOADED, *place)["components"]["schemas"]

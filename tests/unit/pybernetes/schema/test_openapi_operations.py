@@ -86,7 +86,7 @@ def test_operation_parameters_match_the_official_client(place: tuple[str, str]) 
     assert differences == {}
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("place", GROUP_VERSIONS)
 def test_no_operation_of_the_client_is_missing(place: tuple[str, str]) -> None:
     official = {

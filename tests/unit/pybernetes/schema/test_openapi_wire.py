@@ -67,6 +67,7 @@ def without_object_defaults(value: Any) -> Any:
     }
 
 
+@pytest.mark.core
 def test_v2_document_round_trips() -> None:
     assert tree(parsed(V2, "v2")) == V2
 

@@ -47,6 +47,7 @@ def test_every_kind_round_trips_and_matches_google_protobuf(type_: Type) -> None
         assert decoded == tree
 
 
+@pytest.mark.core
 @given(st.sampled_from(KINDS), st.integers(), st.floats(0.05, 0.95))
 @settings(max_examples=100, deadline=None)
 def test_any_tree_survives_the_round_trip(type_: Type, seed: int, density: float) -> None:

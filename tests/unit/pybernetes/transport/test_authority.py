@@ -66,6 +66,7 @@ def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
     assert repair.can_be_bypassed
 
 
+@pytest.mark.core
 @given(st.lists(st.integers(1, 40), max_size=30))
 def test_repair_is_independent_of_read_boundaries(cuts: list[int]) -> None:
     data = PREFACE + SETTINGS + headers(START) + PING + headers(INDEXED_AUTHORITY, 3)

@@ -377,6 +377,7 @@ async def test_a_message_too_large_to_send_fails_the_call() -> None:
         )
 
 
+@pytest.mark.core
 async def test_calls_create_no_reference_cycles() -> None:
     def alive() -> int:
         return sum(isinstance(each, Context | Call) for each in gc.get_objects())

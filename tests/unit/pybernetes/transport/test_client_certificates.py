@@ -155,7 +155,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Server:
     return Server(tmp_path_factory.mktemp("certificates"))
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_handshake_succeeds_with_any_client_certificate(
     server: Server, version: ssl.TLSVersion, tmp_path: Path

@@ -13,6 +13,7 @@ def framed(message: bytes, flag: int = 0) -> bytes:
     return pack_prefix(flag, len(message)) + message
 
 
+@pytest.mark.core
 @given(st.lists(st.binary(max_size=40)), st.lists(st.integers(1, 30), min_size=1))
 def test_framing_is_independent_of_read_boundaries(messages: list[bytes], cuts: list[int]) -> None:
     wire = b"".join(map(framed, messages))

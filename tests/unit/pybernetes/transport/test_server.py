@@ -169,6 +169,7 @@ async def test_response_may_be_a_list_of_chunks(count: bytes) -> None:
         assert response[b"grpc-status"] == b"0"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "headers", "expected"),
     [

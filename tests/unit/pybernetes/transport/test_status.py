@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from pybernetes.transport import status
 
 
+@pytest.mark.core
 @given(st.text(st.characters(exclude_categories=["Cs"])))
 def test_grpc_message_round_trips(details: str) -> None:
     encoded = status.encode_details(details)

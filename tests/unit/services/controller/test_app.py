@@ -169,6 +169,7 @@ async def test_controllers_recover_from_api_errors_and_a_server_restart(fake: Fa
         await eventually(lambda: available(fake, "v1", 5))
 
 
+@pytest.mark.core
 async def test_namespace_gets_its_service_account_and_is_deleted_with_content(
     fake: FakeObjects, tmp_path: Any
 ) -> None:

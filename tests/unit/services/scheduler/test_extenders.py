@@ -127,6 +127,7 @@ async def test_an_extender_filters_and_scores(fake: FakeObjects, tmp_path: Path)
     assert sorted(scored["NodeNames"]) == ["node-1", "node-2"]
 
 
+@pytest.mark.core
 async def test_extender_receives_full_nodes_and_its_rejections_are_reported(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
@@ -160,6 +161,7 @@ async def test_extender_result_is_rechecked_against_the_current_cluster(
     assert [args["Pod"]["metadata"]["name"] for _, args in extender.requests] == ["web"]
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("ignorable", [False, True])
 async def test_failing_extender_blocks_its_pods_unless_ignorable(
     fake: FakeObjects, tmp_path: Path, ignorable: bool
@@ -202,6 +204,7 @@ async def test_extender_can_bind_pods(fake: FakeObjects, tmp_path: Path) -> None
     assert fake.get(Pod, "web", "default").metadata.labels == {"by": "extender"}
 
 
+@pytest.mark.core
 async def test_extender_can_select_the_preemption_victims(
     fake: FakeObjects, tmp_path: Path
 ) -> None:
@@ -220,6 +223,7 @@ async def test_extender_can_select_the_preemption_victims(
     assert terminating(fake) == ["old-1"]
 
 
+@pytest.mark.core
 async def test_no_pod_is_preempted_for_a_pod_that_was_scheduled_meanwhile(
     fake: FakeObjects, tmp_path: Path
 ) -> None:

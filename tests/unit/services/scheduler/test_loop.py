@@ -114,6 +114,7 @@ def messages(fake: FakeObjects, reason: str) -> list[str]:
     return [event.message for event in fake.list(Event) if event.reason == reason]
 
 
+@pytest.mark.core
 async def test_twenty_pods_are_spread_over_two_nodes(fake: FakeObjects) -> None:
     for i in range(2):
         fake.put(Node, node_tree(f"node-{i}"))

@@ -76,6 +76,7 @@ def put_consumer(fake, **more):
     fake.put(Pod, pod_tree("web", resourceClaims=[{"name": "c", "resourceClaimName": "c"}]))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("selector", [{}, {"driver": "d", "pool": "p", "device": "a"}])
 @pytest.mark.parametrize("is_deleted", [True, False])
 async def test_taint_rule_blocks_a_device_until_it_changes(fake, selector, is_deleted):
@@ -90,6 +91,7 @@ async def test_taint_rule_blocks_a_device_until_it_changes(fake, selector, is_de
         await bound(fake)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("selector", "tolerations"),
     [(None, []), ({"device": "b"}, []), ({"driver": "e"}, []), ({}, [{"operator": "Exists"}])],

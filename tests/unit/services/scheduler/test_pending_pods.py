@@ -74,6 +74,7 @@ def nominated(**fields):
     return tree
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("needs", [VOLUME, DEVICE])
 async def test_a_terminating_pod_stops_waiting_and_frees_its_room(fake, needs):
     async with scheduling(fake):
@@ -203,6 +204,7 @@ async def test_relabelling_a_nominated_pod_wakes_the_pods_that_avoid_it(fake):
         await watch_until(fake, lambda: node_of(fake, "second") == "a")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "lack",
     [

@@ -7,6 +7,7 @@ from pybernetes.cel.errors import CostExceeded, EvaluationError
 from pybernetes.cel.libraries import strings
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("function", "arguments", "expected"),
     [

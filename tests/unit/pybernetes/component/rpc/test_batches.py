@@ -198,6 +198,7 @@ async def test_draining_server_finishes_its_calls_and_starts_no_more(pairs):
         assert await blocked == b"block"
 
 
+@pytest.mark.sampled
 async def test_other_methods_are_refused_and_a_half_closed_stream_gets_all_results(pairs):
     calls = [
         pb.Call(id=7, method="/grpc.health.v1.Health/Check"),

@@ -78,6 +78,7 @@ async def identify(channel: grpc.aio.Channel) -> str:
             return error.code().name
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("needs_certificate", "unauthenticated"),
     [(False, "nobody at ipv4:127.0.0.1"), (True, "UNAUTHENTICATED")],

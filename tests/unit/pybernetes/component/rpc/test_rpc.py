@@ -67,6 +67,7 @@ async def test_api_error_keeps_its_status_and_other_errors_become_internal(
     await server.drain(0)
 
 
+@pytest.mark.sampled
 async def test_a_client_certificate_is_the_callers_identity(
     tmp_path, pairs: tuple[Pair, Pair]
 ) -> None:

@@ -38,6 +38,7 @@ async def responder(channel):
     return reply.object.decode()
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("pair", Pair)
 async def test_target_file_is_reread_on_reconnect_with_per_server_tls_names(tmp_path, pair):
     ca = make_ca(tmp_path)

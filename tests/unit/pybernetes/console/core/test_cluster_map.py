@@ -78,6 +78,7 @@ def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
     ]
 
 
+@pytest.mark.core
 def test_a_rollout_shows_both_revisions_in_proportion() -> None:
     deployment = workload("Deployment", "web", 200, updatedReplicas=51)
     old = replica_set(deployment, 9)

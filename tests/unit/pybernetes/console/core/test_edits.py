@@ -63,6 +63,7 @@ def test_changes_to_the_same_field_conflict(edited: str, current: str, field: st
     assert raised.value.message.startswith(f"{field} was changed by someone else")
 
 
+@pytest.mark.core
 @given(st.text(st.sampled_from("a #:-'\"\t\n\r\x85\u2028\ufeff\0é😀")) | st.text())
 def test_any_text_round_trips_through_the_yaml_source(text: str) -> None:
     assert parse(edits.source(obj(text=text)))["spec"] == {"text": text}

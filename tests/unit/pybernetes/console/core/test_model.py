@@ -158,6 +158,7 @@ def test_incremental_updates_match_a_rebuilt_model_and_leak_nothing(seed: int) -
     assert (model.pod_states(""), model.routes, model.nodes.rows()) == ({}, {}, [])
 
 
+@pytest.mark.core
 def test_ready_or_idle_objects_without_findings_count_as_healthy() -> None:
     model = model_of(node("a"), node("b", "False"), node("c", unschedulable=True))
     put(model, *application("web", 2), pod("new", waiting="ContainerCreating"))

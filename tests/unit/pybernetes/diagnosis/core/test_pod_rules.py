@@ -266,6 +266,7 @@ def test_old_events_of_a_recovered_pod_are_ignored():
     assert scene.everything() == scene.explain(pod) == []
 
 
+@pytest.mark.core
 def test_unschedulable_pods_are_one_finding_although_their_counts_differ():
     scene = Scene()
     _, owner = scene.deployment("web", 2)

@@ -27,6 +27,7 @@ def replica_failure(message, age=3600):
     return condition("ReplicaFailure", "True", "FailedCreate", message, age)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("message", "reason", "root"),
     [

@@ -26,6 +26,7 @@ def error(tmp_path, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "message"),
     [

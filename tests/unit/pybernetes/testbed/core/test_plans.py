@@ -112,6 +112,7 @@ def test_plans_around_deletions_and_the_custom_resource_come_first() -> None:
     assert found == sorted(found, key=lambda each: "create secrets" in each)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(10))
 def test_a_plan_keeps_its_name_and_shard_whatever_the_order_and_the_conflicts(seed: int) -> None:
     rng = random.Random(seed)

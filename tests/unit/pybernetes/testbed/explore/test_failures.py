@@ -30,6 +30,7 @@ CAUSES = {
 STAGES = ("setup", "startup", "step 1", "step 2", "clean-up")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(30))
 async def test_every_failure_names_its_step_and_cause(seed):
     rng = random.Random(seed)

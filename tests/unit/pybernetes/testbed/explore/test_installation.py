@@ -4,6 +4,7 @@ from pybernetes.testbed.explore.installation import prepare
 from pybernetes.testbed.explore.scenario import ExploreError, Options
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("program", "exists"),
     [

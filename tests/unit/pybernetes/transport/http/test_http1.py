@@ -40,6 +40,7 @@ async def test_pipelined_responses_are_in_request_order(serve: Any) -> None:
         assert [(await peer.response())[1] for _ in paths] == [b"/" + path for path in paths]
 
 
+@pytest.mark.core
 async def test_long_pipeline_is_served_with_backpressure(serve: Any, echo: Any) -> None:
     async with serve(echo, pipelined=2, pipelined_max=50) as server:
         peer = await server.connect()

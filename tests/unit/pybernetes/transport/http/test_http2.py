@@ -147,7 +147,7 @@ async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
         assert await peer.response(stream) == (200, bytes(10_000_000))
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 async def test_large_response_arrives_intact(serve: Any) -> None:
     body = bytes(range(256)) * (20 << 12)
 

@@ -143,6 +143,7 @@ def test_target_size_header_size_and_header_count_are_limited() -> None:
     assert error_status(long + many, target_bytes_max=205, head_bytes_max=230, headers_max=20) == 0
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(("header", "body", "status"), [(1_000, 0, 431), (900, 5_000, None)])
 def test_the_header_limit_does_not_depend_on_how_a_request_is_split(
     header: int, body: int, status: int | None

@@ -51,6 +51,7 @@ async def test_pausing_client_gets_everything(serve, request_head):
         assert len(await peer.read_to_eof()) == BODY_BYTES
 
 
+@pytest.mark.core
 async def test_pausing_http2_client_gets_everything(serve):
     async with serve(send_body, stall_s=0.05) as server:
         peer = await server.connect_http2()

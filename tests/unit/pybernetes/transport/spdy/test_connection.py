@@ -185,6 +185,7 @@ def test_data_arrives_intact_across_any_read_boundaries(
     assert [each.ends for each in rest].index(True) == len(rest) - 1
 
 
+@pytest.mark.core
 @given(st.lists(st.binary(max_size=64), max_size=5))
 def test_random_input_raises_only_spdy_error(noise: list[bytes]) -> None:
     server = Connection(is_server=True)

@@ -17,6 +17,7 @@ SHAPES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("field", SHAPES)
 @pytest.mark.parametrize(
     ("user", "old", "new", "is_refused"),

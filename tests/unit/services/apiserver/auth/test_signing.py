@@ -27,6 +27,7 @@ def test_signature_of_another_key_is_rejected() -> None:
         Signer().verify(Signer().sign({"sub": "x"}))
 
 
+@pytest.mark.core
 def test_rsa_signing_keys_are_supported(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     file.write_bytes(_pem(rsa.generate_private_key(65537, 2048)))

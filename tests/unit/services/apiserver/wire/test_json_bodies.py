@@ -76,6 +76,7 @@ def test_valid_json_has_no_errors(value: object, indented: bool) -> None:
     assert strict_errors(text, check(orjson.loads(text), len(text))) == []
 
 
+@pytest.mark.core
 @given(st.text('{}[]:,"0123eE.-+truefalsn\\u ', max_size=12) | st.text(max_size=6))
 def test_syntax_error_agrees_with_the_json_module(text: str) -> None:
     try:
@@ -117,6 +118,7 @@ def test_escaped_colon_does_not_hide_a_duplicate() -> None:
     assert duplicates(text) == ["b"]
 
 
+@pytest.mark.core
 def test_nesting_depth_and_value_count_are_limited() -> None:
     deep = b"[" * 254 + b"]" * 254
     with pytest.raises(JsonError, match="exceeded max depth"):
@@ -130,6 +132,7 @@ def test_nesting_depth_and_value_count_are_limited() -> None:
     check(load(text), len(text))
 
 
+@pytest.mark.core
 def test_late_syntax_error_is_reported_without_a_full_scan() -> None:
     text = b"[" + b"1," * 100_000 + b"x]"
     assert syntax_error(text) is None

@@ -77,6 +77,7 @@ def test_two_hpas_do_not_scale_the_same_pods(cluster):
     cluster.delete(Hpa, "web")
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("method", "error", "event", "expected"),
     [
@@ -92,6 +93,7 @@ def test_an_hpa_reports_a_refusal_but_retries_an_outage(cluster, method, error, 
     cluster.delete(Hpa, "web")
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(
     ("kind", "members"),
     [
@@ -123,6 +125,7 @@ TOTAL = {"type": "Value", "value": "1"}
 AVERAGE = {"type": "AverageValue", "averageValue": "1"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("kind", "source", "text"),
     [
@@ -139,6 +142,7 @@ def test_an_hpa_names_the_metric_whose_api_is_missing(cluster, kind, source, tex
     assert text in cluster.events("FailedComputeMetricsReplicas")[0]
 
 
+@pytest.mark.core
 @pytest.mark.parametrize(("is_refused", "evicted"), [(False, ["pending", "web"]), (True, [])])
 def test_a_vpa_evicts_pending_and_oom_killed_pods_unless_that_is_refused(
     cluster, is_refused, evicted
@@ -178,6 +182,7 @@ def queue(cluster, length):
     cluster.api.objects.answers[path] = {"items": [{"value": str(length)}]}
 
 
+@pytest.mark.core
 def test_an_hpa_scales_up_from_zero_also_after_a_restart(idle):
     idle.restart()
     queue(idle, 25)

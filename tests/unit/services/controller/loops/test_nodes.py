@@ -74,6 +74,7 @@ def test_status_reports_are_heartbeats_too(monitored):
         assert effects(monitored, "a") == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("excluded", "is_evicting"), [("a", True), ("b", False), ("ab", True)])
 def test_excluded_nodes_do_not_decide_whether_all_nodes_are_down(monitored, excluded, is_evicting):
     for name in excluded:

@@ -111,6 +111,7 @@ def test_a_disruption_target_condition_is_reset_if_the_pod_is_not_deleted(start)
 GPU = {"name": "gpu", "exactly": {"deviceClassName": "gpu", "count": 1}}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "kind", "members", "change", "amounts"),
     [

@@ -111,6 +111,7 @@ def test_a_statefulset_waits_for_its_pod_name_and_for_its_deleted_claim(start):
     assert cluster.names(Pod) == ["web-0", "web-1"]
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("kind", [StatefulSet, DaemonSet])
 def test_a_revision_is_recreated_and_adopted_again(start, kind):
     cluster = start("statefulset", "daemonset")
@@ -240,6 +241,7 @@ def test_a_surging_daemonset_removes_the_old_pod_when_the_new_one_is_ready(start
     assert images(cluster) == ["new"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("rule", "needed"),
     [({"succeededCount": 2}, 2), ({"succeededIndexes": "0"}, 1), ({"succeededIndexes": "9"}, 3)],

@@ -87,6 +87,7 @@ def test_a_rewrite_to_an_invalid_name_fails_only_that_query() -> None:
     assert answers(dns_zone, WEB) == ["10.96.0.20"]
 
 
+@pytest.mark.core
 @given(strategies.lists(strategies.binary(min_size=1, max_size=63), max_size=3))
 def test_any_name_gets_a_verdict(labels: list[bytes]) -> None:
     name = b"".join(bytes([len(each)]) + each for each in labels) + b"\0"

@@ -432,6 +432,7 @@ def test_compressed_names_in_external_name_upstream_records_are_expanded() -> No
     assert str(final.rr[1].rdata) == "10 mx.example.com."
 
 
+@pytest.mark.core
 @given(strategies.dictionaries(strategies.integers(0, 60), strategies.integers(0, 255), max_size=4))
 def test_corrupt_query_never_raises(damage: dict[int, int]) -> None:
     for name in ("10-1-2-3.shop.pod.cluster.local", "20.0.96.10.in-addr.arpa"):

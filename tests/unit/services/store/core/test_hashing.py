@@ -43,6 +43,7 @@ def sweep_all(state: State) -> State:
     return state
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("compacted", [0, 700, KEYS + 100, KEYS + 700])
 def test_hash_is_independent_of_sweep_progress_and_restore(compacted: int) -> None:
     early = populated_state()

@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,6 +11,7 @@ LEASE = st.integers(min_value=-(2**63), max_value=2**63 - 1)
 VALUE = st.binary(max_size=300) | st.integers(16_000, 17_000).map(bytes)
 
 
+@pytest.mark.core
 @given(st.binary(min_size=1, max_size=200), VALUE, INT64, INT64, INT64, LEASE)
 def test_key_value_encoding_matches_protobuf(
     key: bytes, value: bytes, create: int, mod: int, version: int, lease: int

@@ -117,6 +117,7 @@ KEY = st.sampled_from([b"a", b"a/1", b"a/2", b"b", b"b\0", b"c", b"\xff"])
 RANGE = st.tuples(KEY, st.sampled_from([b"", b"a0", b"b", b"c", b"d", ALL_FROM]))
 
 
+@pytest.mark.core
 @given(st.lists(RANGE, max_size=8), st.data())
 def test_a_write_is_matched_with_every_range_that_covers_it(
     ranges: list[tuple[bytes, bytes]], data: st.DataObject

@@ -329,6 +329,7 @@ def test_follower_that_lost_its_log_does_not_count_toward_quorum() -> None:
     assert one.engine.commit_index == 1
 
 
+@pytest.mark.core
 def test_a_new_leader_does_not_scan_earlier_terms_in_every_tick() -> None:
     stock = Stock("b", "c", log=(0,) * 500)
     stock.become_leader("b")

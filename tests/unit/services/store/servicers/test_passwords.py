@@ -3,6 +3,7 @@ import pytest
 from pybernetes.services.store.servicers import passwords
 
 
+@pytest.mark.core
 def test_only_the_correct_password_matches() -> None:
     stored = passwords.hash_password("secret")
     assert passwords.matches("secret", stored)

@@ -77,6 +77,7 @@ def test_unwritten_sectors_are_treated_as_a_torn_tail(tmp_path: Path, reserve_by
         assert replay_entries(tmp_path) == ENTRIES
 
 
+@pytest.mark.sampled
 @RESERVES
 @pytest.mark.parametrize("at", [3, 40, 1_000, -1, -705, -720, -1_400])
 def test_corrupt_byte_is_rejected_with_its_offset(

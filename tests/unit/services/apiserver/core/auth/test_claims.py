@@ -26,11 +26,13 @@ _CLAIMS = st.builds(
 )
 
 
+@pytest.mark.core
 @given(_CLAIMS)
 def test_claims_round_trip(claims: Claims) -> None:
     assert tokens.read(tokens.to_payload(claims)) == claims
 
 
+@pytest.mark.core
 @given(_CLAIMS, st.sampled_from(["aud", "exp", "iss", "kubernetes.io", "nbf", "sub"]))
 def test_missing_claim_is_rejected(claims: Claims, key: str) -> None:
     payload = tokens.to_payload(claims)

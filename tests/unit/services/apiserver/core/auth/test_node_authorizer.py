@@ -166,6 +166,7 @@ DRA = "resource.k8s.io"
 LEASES = {"group": "coordination.k8s.io", "namespace": "kube-node-lease"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("request_line", "more", "expected"),
     [

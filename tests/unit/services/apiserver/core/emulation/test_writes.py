@@ -67,7 +67,7 @@ def test_fractional_limits_of_an_integer_are_errors_from_1_36_on(minor, error_co
     assert len(Emulation(Release(minor)).causes(served, obj, None, "", causes)) == error_count
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("minor", range(OLDEST, LATEST + 1))
 def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
     release = Release(minor)

@@ -94,6 +94,7 @@ STATUSES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("changes", "expected"), STATUSES.values(), ids=list(STATUSES))
 def test_issued_certificate_must_match_the_request(validator: Validator, changes, expected) -> None:
     status = changed(ISSUED, changes)

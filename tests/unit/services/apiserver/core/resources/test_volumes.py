@@ -57,6 +57,7 @@ def test_every_volume_source_is_accepted(source: dict[str, Any]) -> None:
     assert errors(source) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("source", "messages"),
     [

@@ -66,6 +66,7 @@ PAGE = (
 )
 
 
+@pytest.mark.core
 @given(st.lists(st.integers(0, len(PAGE)), max_size=12))
 def test_result_does_not_depend_on_chunk_boundaries(cuts: list[int]) -> None:
     offsets = sorted({0, len(PAGE), *cuts})
@@ -97,6 +98,7 @@ class UrlCollector(HTMLParser):
 URL = st.text("/a?&;=\"'<>#ä% ", min_size=1, max_size=12).map("/{}".format)
 
 
+@pytest.mark.core
 @given(st.lists(URL, max_size=5))
 def test_html_parser_finds_the_rewritten_urls(urls: list[str]) -> None:
     escaped = [url.replace("&", "&amp;").replace('"', "&quot;") for url in urls]

@@ -35,6 +35,7 @@ def simulate(rng, *, writes_max, cached_per_tick, outage_s=0):
     return ages_s, paused_ticks
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("writes_max", [3, 5, 10, 40])
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_cache_lacks_at_most_the_writes_of_two_intervals(seed, writes_max):

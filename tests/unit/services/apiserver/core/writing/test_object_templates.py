@@ -3,6 +3,7 @@
 from typing import Any
 
 import orjson
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -49,6 +50,7 @@ def key(context: Any, text: bytes, name: str) -> Key | None:
     return None if nameless is None else (context, nameless)
 
 
+@pytest.mark.core
 @given(spec=VALUES, note=st.text(max_size=9))
 def test_cached_template_equals_normal_create(spec: Any, note: str) -> None:
     templates = ObjectTemplates()

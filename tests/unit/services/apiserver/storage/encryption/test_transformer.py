@@ -40,6 +40,7 @@ async def decrypt(transformer: Transformer, items: list[tuple[str, bytes]]) -> l
     return [(await transformer.open(path, data))[0] for path, data in items]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["aesgcm", "aescbc", "secretbox"])
 async def test_encrypted_value_round_trips(kind: str) -> None:
     transformer = make_transformer(Provider(kind, "a", bytes(32)))

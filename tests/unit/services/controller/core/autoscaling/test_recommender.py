@@ -32,6 +32,7 @@ def used(*cores: float, every: timedelta = timedelta(minutes=1), memory: int = 5
     return usage
 
 
+@pytest.mark.core
 @settings(max_examples=60)
 @given(st.lists(AMOUNTS, min_size=1, max_size=30), st.floats(0.01, 1))
 def test_percentile_is_accurate_to_five_percent(amounts: list[float], share: float) -> None:
@@ -43,6 +44,7 @@ def test_percentile_is_accurate_to_five_percent(amounts: list[float], share: flo
     assert exact <= histogram.percentile(share) <= exact * 1.05 + CPU_CORES.first * 2
 
 
+@pytest.mark.core
 @settings(max_examples=60)
 @given(st.lists(st.tuples(AMOUNTS, st.integers(0, 400)), min_size=1, max_size=20))
 def test_adding_and_removing_a_sample_keeps_the_percentile(
@@ -67,6 +69,7 @@ def test_new_samples_outweigh_old_ones() -> None:
     assert histogram.percentile(0.95) == pytest.approx(1.0, rel=0.06)
 
 
+@pytest.mark.core
 @settings(max_examples=40, deadline=None)
 @given(st.lists(AMOUNTS, min_size=1, max_size=40))
 def test_the_target_is_within_its_bounds(cores: list[float]) -> None:

@@ -93,6 +93,7 @@ def test_endpoints_without_a_service_are_not_mirrored() -> None:
     assert list(reconcile(Observed(None, user_endpoints(subset(80, "10.0.0.1")), ()))) == []
 
 
+@pytest.mark.core
 def test_addresses_beyond_1000_are_skipped_with_an_event() -> None:
     ips = [f"10.0.{number // 250}.{number % 250 + 1}" for number in range(1_002)]
     event, create = mirror(user_endpoints(subset(80, *ips)))

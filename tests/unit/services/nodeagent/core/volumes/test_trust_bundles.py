@@ -61,6 +61,7 @@ def test_comments_headers_and_line_ends_are_dropped():
     assert b"".join(normalize_certificates(text)).decode() == A + B + C
 
 
+@pytest.mark.core
 def test_bundle_at_the_size_limit():
     text = "".join(pem(number.to_bytes(700)) for number in range(1000))
     unfinished = "-----BEGIN CERTIFICATE-----\na: b\n" * 30_000

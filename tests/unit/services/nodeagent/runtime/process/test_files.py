@@ -68,6 +68,7 @@ def test_storage_counts_the_logs_of_all_runs_but_only_the_newest_layer(tmp_path:
     assert (storage.layer.bytes >> 16, storage.logs.bytes >> 16) == (1, 2)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("code", "create", "quoted"),
     [

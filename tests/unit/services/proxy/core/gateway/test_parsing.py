@@ -121,7 +121,7 @@ def test_request_head_limits_are_enforced_at_the_boundary() -> None:
     assert [read([POST + b"A: b\r\n" * n + b"\r\n"])[1] for n in counts] == [0, 431]
 
 
-@pytest.mark.sampled
+@pytest.mark.core
 @pytest.mark.parametrize("is_request", [True, False])
 def test_parsing_is_independent_of_chunk_boundaries(is_request: bool) -> None:
     accepted = 0

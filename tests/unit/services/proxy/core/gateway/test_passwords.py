@@ -5,6 +5,7 @@ import pytest
 from pybernetes.services.proxy.core.gateway.passwords import is_supported, verify
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "hashed",
     [

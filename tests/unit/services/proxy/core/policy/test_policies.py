@@ -172,6 +172,7 @@ def test_named_port_with_many_numbers_does_not_multiply_rule_elements():
     assert sum(not isinstance(name, str) for name, _, _ in counts) == len(blocks) * len(ports)
 
 
+@pytest.mark.core
 def test_a_policy_is_expanded_only_up_to_the_limit():
     block = {"cidr": "10.0.0.0/8", "except": [f"10.{each}.0.1/32" for each in range(10)]}
     unreached = {"cidr": "would raise ValueError"}

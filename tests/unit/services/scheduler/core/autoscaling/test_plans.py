@@ -175,6 +175,7 @@ def test_refusals_name_the_filter_or_the_maximum() -> None:
     ]
 
 
+@pytest.mark.core
 def test_empty_nodes_above_the_minimum_go_together_after_the_delay() -> None:
     world = World([node(1), node(2), node(3), node(4)], pod("agent", "900m", 2, owner="DaemonSet"))
     assert world.down(59).taint == []

@@ -241,6 +241,7 @@ def test_invalid_configuration_is_rejected_with_its_field_path(tree: Any, messag
         settings_of(tree)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("plugins", "message"),
     [

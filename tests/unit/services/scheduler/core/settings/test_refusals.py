@@ -47,6 +47,7 @@ def enabled(*plugins):
     return {"profiles": [{"plugins": {"score": {"enabled": plugins}}}]}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("members", "error"),
     [

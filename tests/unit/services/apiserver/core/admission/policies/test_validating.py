@@ -136,6 +136,7 @@ def test_empty_or_null_audit_annotations_are_omitted() -> None:
     ]
 
 
+@pytest.mark.core
 def test_policy_evaluation_has_a_cost_limit() -> None:
     loop = "[1,2,3,4,5,6,7,8,9,10]"
     inner = f"{loop}.all(d, {loop}.all(e, {loop}.all(f, a+b+c+d+e+f > 0)))"
