@@ -57,7 +57,7 @@ def test_client_reads_version_and_discovery(api: client.ApiClient) -> None:
     assert {"pods", "pods/status", "pods/log", "services", "nodes"} <= names
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_objects_are_created_read_replaced_and_deleted(
     api: client.ApiClient, namespace: str
 ) -> None:

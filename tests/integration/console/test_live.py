@@ -96,7 +96,7 @@ def is_rolled_out(value: Json) -> bool:
     return is_ok and pods(value) == [("ok", False)] * 2
 
 
-@pytest.mark.core
+@pytest.mark.quick
 async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> None:
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")

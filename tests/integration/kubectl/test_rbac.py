@@ -27,7 +27,7 @@ def bob(session: Session) -> Session:
     return Session(session.server, session.directory / "bob", session.namespace, user=BOB)
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_role_grants_only_its_rules(session: Session, bob: Session) -> None:
     session.write("reader.yaml", READER.replace("SPACE", session.namespace))
     session.play("""

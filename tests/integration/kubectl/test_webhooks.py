@@ -109,7 +109,7 @@ def last_request(server: WebhookServer, path: str) -> dict[str, Any]:
     return admission_request
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_webhooks_deny_mutate_and_warn(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:

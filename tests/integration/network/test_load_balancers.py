@@ -73,7 +73,7 @@ def warnings(pyb: Pyb) -> list[str]:
     return [each["message"] for each in pyb.list("events") if each["type"] == "Warning"]
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_load_balancer_ip_is_served_and_reserved_until_type_changes(ns: Pyb) -> None:
     service = create(ns, allocateLoadBalancerNodePorts=False)
     (address,) = addresses(service)

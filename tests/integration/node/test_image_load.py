@@ -101,7 +101,7 @@ def test_a_docker_archive_with_an_edited_config_is_loaded(
     assert loaded.image.document["config"]["Cmd"] == ["edited"]
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_archives_of_every_kind_are_loaded(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

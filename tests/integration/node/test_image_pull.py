@@ -85,7 +85,7 @@ def leftovers(store: UnpackingStore) -> list[str]:
     ]
 
 
-@pytest.mark.core
+@pytest.mark.quick
 async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
@@ -149,7 +149,7 @@ async def test_cached_images_and_layers_are_not_downloaded_again(
     assert store.find(second.id) is not None
 
 
-@pytest.mark.core
+@pytest.mark.quick
 async def test_a_registry_cannot_point_a_pinned_digest_at_another_cached_image(
     store: UnpackingStore, registry_: ImageRegistry
 ) -> None:

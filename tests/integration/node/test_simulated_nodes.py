@@ -52,7 +52,7 @@ def web(replicas: int) -> Json:
     }
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_pods_get_unique_ips_spread_over_nodes_and_are_deleted(pyb: Pyb) -> None:
     pyb.apply(web(3 * NODES))
     pyb.wait(Deployment, "web", lambda found: found.status.ready_replicas == 3 * NODES)

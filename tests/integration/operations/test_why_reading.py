@@ -43,7 +43,7 @@ def names(reader: Reader, kind: type) -> list[str]:
     return sorted(each.metadata.name for each in reader.snapshot.list(kind))
 
 
-@pytest.mark.core
+@pytest.mark.quick
 async def test_an_object_is_read_with_its_namespace_and_related_nodes(cluster):
     pyb = cluster.namespace()
     pyb.apply(pod("web", NODES[-1]))

@@ -115,7 +115,7 @@ def wait_for_rollout(cluster: LocalCluster) -> None:
     cluster.kubectl("rollout", "status", "deployment/guestbook", "--timeout=90s")
 
 
-@pytest.mark.core
+@pytest.mark.quick
 def test_all_pods_are_reachable_through_cluster_ip_and_node_port(guestbook: LocalCluster) -> None:
     expected = names(guestbook)
     assert len(expected) == 3
@@ -126,7 +126,7 @@ def test_all_pods_are_reachable_through_cluster_ip_and_node_port(guestbook: Loca
     assert response["secret"] == len("correct horse battery staple")
 
 
-@pytest.mark.core
+@pytest.mark.quick
 @pytest.mark.needs("root")
 def test_pods_resolve_services_through_cluster_dns(guestbook: LocalCluster) -> None:
     entries = node_url(guestbook, "entries")
@@ -147,7 +147,7 @@ def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
 
 
 @pytest.mark.invariant
-@pytest.mark.core
+@pytest.mark.quick
 def test_a_killed_process_is_restarted_and_only_requests_in_flight_fail(
     guestbook: LocalCluster,
 ) -> None:
