@@ -157,6 +157,7 @@ async def start(
     pod_parts.freezer.pods = manager.pods
     tasks.create_task(evictions.run(), name="evictions")
     _keep_running(tasks, "cgroups", partial(shared.groups.run, manager.pods))
+    tasks.create_task(heartbeat.hold_announcement(manager.wait_readiness_checked), name="announce")
     tasks.create_task(heartbeat.run(), name="heartbeat")
     rotate_certificates = partial(
         renew_certs, shared.credentials, config, client, shared.channel, shared.real_clock

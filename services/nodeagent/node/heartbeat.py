@@ -8,7 +8,7 @@ Source: kubelet, pkg/kubelet/kubelet_node_status.go.
 
 import asyncio
 import platform
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from ipaddress import IPv4Address, IPv4Network
@@ -54,6 +54,8 @@ The kubelet does so every 10 s.
 """
 RETRY_S = 0.5
 """Retry delay after a failed heartbeat; short, to recover quickly from an outage."""
+ANNOUNCEMENT_HOLD_S: Final = 30.0
+"""The longest time for which a slow runtime or API server can delay `up` in `hold_announcement`."""
 IMAGES_TTL_S: Final = 30.0
 """Maximum age of the cached image list. Source: kubelet, pkg/kubelet/images/image_gc_manager.go."""
 
@@ -148,6 +150,7 @@ class Heartbeat:
         self._not_ready_message = ""
         """The message that `not_ready` has set; "" if it was not called."""
         self._is_registered = False
+        self._is_announcement_held = False
         # The agent replaces the following callbacks when it connects its parts.
         self.on_registered: Callable[[], None] = lambda: None
         """Called after the first successful heartbeat, and after each API server outage."""
@@ -196,11 +199,29 @@ class Heartbeat:
                     self._is_registered = True
                     self.on_registered()
                 self._last_report.poke_count = poke_count
-                activation.notify(activation.NODE_READY)
+                self._announce_ready()
                 self._client.progress.moved()  # wakes those who wait for `left` to be empty
                 with suppress(TimeoutError):
                     async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
                         await self._poked.wait()
+
+    async def hold_announcement(self, until: Callable[[], Awaitable[None]]) -> None:
+        """Tell the supervisor that the node is ready only after `until`, so that `up` waits too.
+
+        Heartbeats are sent meanwhile.
+        """
+        self._is_announcement_held = True
+        try:
+            async with asyncio.timeout(ANNOUNCEMENT_HOLD_S):
+                await until()
+        except TimeoutError:
+            log.warning("pods may show an outdated status", waited_s=ANNOUNCEMENT_HOLD_S)
+        self._is_announcement_held = False
+        self._announce_ready()
+
+    def _announce_ready(self) -> None:
+        if self._is_registered and not self._is_announcement_held:
+            activation.notify(activation.NODE_READY)
 
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""

@@ -130,6 +130,12 @@ class PodManager:
                 await self._remove_orphans()
             await asyncio.sleep(SWEEP_INTERVAL_S)
 
+    async def wait_readiness_checked(self) -> None:
+        """Wait until no pod shows a Ready condition from before the node's reboot."""
+        await self.synced.wait()
+        for worker in list(self._workers.values()):
+            await worker.readiness_checked.wait()
+
     async def _adopt(self, uid: str) -> None:
         """Reserve the address of a pod that predates this process, or remove a half-created one."""
         observed = await self._actions.runtime.inspect(uid)

@@ -47,6 +47,7 @@ from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
 from ..core.pods.observed import Observed
 from ..core.pods.plan import Inputs, Plan, PodFailure, RemoveSandbox
+from ..core.pods.reboot import has_stale_readiness
 from ..core.pods.resize import is_deferred
 from ..core.pods.stop_order import spec_grace_s
 from ..runtime.protocol import Rejected
@@ -90,6 +91,8 @@ class PodWorker:
         """Returns why the pod's resize must be deferred, or "". The pod manager sets this."""
         self.terminated = asyncio.Event()
         """Set once the pod has terminated."""
+        self.readiness_checked = asyncio.Event()
+        """Set once the first sync has corrected a stale Ready condition, found none, or failed."""
         self._pod = pod
         self._actions = actions
         self._progress = client.progress
@@ -297,6 +300,7 @@ class PodWorker:
             log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
         finally:
             self._has_synced = True
+            self.readiness_checked.set()
             self._metrics.record_sync(sync_type, self._clock.monotonic_s() - started_s)
         self._failed_syncs += 1  # reached after every error, including a suppressed one
         return Plan()
@@ -331,6 +335,11 @@ class PodWorker:
         # written, activeDeadlineSeconds counts from the start of the sandbox, which this plan may
         # stop.
         self._pod_failure = self._pod_failure or plan.ending
+        if not self._has_synced and has_stale_readiness(self._pod, inputs.observed):
+            # After a reboot, the pod must not stay Ready while its containers are started again.
+            await self._try_report(inputs, plan.during(plan))
+            return None
+        self.readiness_checked.set()
         if inputs.observed.sandbox is not None and not (
             plan.terminal or _has_deletion_timestamp(self._pod)
         ):
@@ -422,14 +431,17 @@ class PodWorker:
         while True:
             self._sync_requested.clear()
             with contain_errors("status update", pod=self._pod.metadata.name):
-                try:
-                    inputs = await self._observe()
-                    # `during` keeps the status from showing the pod as ended while steps still run.
-                    await self._report(inputs, decide(inputs).during(plan))
-                except ApiError as error:
-                    name = self._pod.metadata.name
-                    log.debug("cannot update pod status", pod=name, why=error.message)
+                inputs = await self._observe()
+                # `during` keeps the status from showing the pod as ended while steps still run.
+                await self._try_report(inputs, decide(inputs).during(plan))
             await self._sync_requested.wait()
+
+    async def _try_report(self, inputs: Inputs, plan: Plan) -> None:
+        """Write an interim status. If that fails, the pod's steps are performed anyway."""
+        try:
+            await self._report(inputs, plan)
+        except ApiError as error:
+            log.debug("cannot update pod status", pod=self._pod.metadata.name, why=error.message)
 
     async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""

@@ -40,6 +40,9 @@ VOLUMES = [
     {"name": "config", "configMap": {"name": "config"}},
 ]
 WAIT = "trap 'exit 0' TERM; echo waiting; while :; do sleep 1 & wait; done"
+ENDS_ON_FIRST_RUN = "mkdir /disk/ran || while :; do sleep 1; done"
+READY_ON_FIRST_RUN = f"mkdir /disk/ran && echo >/memory/ready; {WAIT}"
+CONFIG = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "config"}}
 
 
 def container(name, script):
@@ -76,6 +79,15 @@ class Cluster:
                 sum(x["restartCount"] for x in each["status"].get("containerStatuses", ())),
             )
             for each in self.local.kubectl_json("get", "pods")["items"]
+        }
+
+    def ready_pods(self):
+        """Return the restart count of each pod that is Ready."""
+        return {
+            each["metadata"]["name"]: each["status"]["containerStatuses"][0]["restartCount"]
+            for each in self.local.kubectl_json("get", "pods")["items"]
+            for condition in each["status"].get("conditions", ())
+            if (condition["type"], condition["status"]) == ("Ready", "True")
         }
 
     def log(self, name, *flags):
@@ -127,9 +139,8 @@ def node(request, tmp_path):
 
 
 def test_a_reboot_keeps_what_a_kubelet_keeps_and_runs_nothing_twice(node):
-    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "config"}}
     node.create(
-        config | {"data": {"key": "value "}},
+        CONFIG | {"data": {"key": "value "}},
         pod("server", "OnFailure", SERVE, INIT),
         pod("done", "Never", "echo result"),
         pod("once", "Never", WAIT),
@@ -167,3 +178,21 @@ def test_a_reboot_keeps_what_a_kubelet_keeps_and_runs_nothing_twice(node):
     node.run("down", "--purge")
     assert [*traces(spec, links), *node.engine_containers(spec)] == []
     assert not spec.data_dir.exists()
+
+
+def test_no_pod_shows_its_old_ready_condition_once_up_has_returned(node):
+    probed = pod("probed", "Always", READY_ON_FIRST_RUN)
+    probe = {"exec": {"command": ["sh", "-c", "test -e /memory/ready"]}, "periodSeconds": 1}
+    probed["spec"]["containers"][0]["readinessProbe"] = probe
+    hooked = pod("hooked", "Always", WAIT)
+    hook = {"exec": {"command": ["sh", "-c", ENDS_ON_FIRST_RUN]}}
+    hooked["spec"]["containers"][0]["lifecycle"] = {"postStart": hook}
+    node.create(CONFIG, probed, hooked, pod("plain", "Always", WAIT))
+    until(node.ready_pods, {"probed": 0, "hooked": 0, "plain": 0})
+
+    node.run("down")
+    node.up()
+    assert node.ready_pods() in ({}, {"plain": 1})
+
+    until(lambda: node.states()["probed"], ("Running", 1))
+    until(node.ready_pods, {"plain": 1})

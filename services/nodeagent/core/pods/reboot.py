@@ -63,6 +63,15 @@ def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
                 yield run
 
 
+def has_stale_readiness(pod: Pod, observed: Observed) -> bool:
+    """Return whether the pod's status shows a container as ready that no longer runs."""
+    running = {run.name for run in observed.running()}
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    # A completed init container is ready too, but its state is not `running`.
+    shown = {status.name for status in statuses if status.ready and status.state.running}
+    return not shown <= running
+
+
 def _rebuild_run(
     status: ContainerStatus, state: ContainerState, attempt: int
 ) -> ContainerRun | None:
