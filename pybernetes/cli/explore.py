@@ -180,6 +180,7 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     from pybernetes.component.run import GC_THRESHOLDS
     from pybernetes.testbed import directory
     from pybernetes.testbed.clusters import EMPTY
+    from pybernetes.transport.event_loop import EventLoop
     from pybernetes.testbed.core.reproduction import literal
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
@@ -215,7 +216,7 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     gc.set_threshold(*GC_THRESHOLDS)
     try:
         with Display(sys.stderr) as display:
-            return uvloop.run(run(display))
+            return uvloop.run(run(display), loop_factory=EventLoop)
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
 

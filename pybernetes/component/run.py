@@ -17,6 +17,7 @@ from pybernetes.linux import activation, unused_memory
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup, leaves, until_tick_s
+from pybernetes.transport.event_loop import EventLoop
 
 from . import config as configuration
 from . import crashes
@@ -126,7 +127,7 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
         await serve(start_unless_stopped, settings, stop)
 
     try:
-        uvloop.run(main())
+        uvloop.run(main(), loop_factory=EventLoop)
     except Exception as error:
         causes = leaves(error)  # flattens exception groups
         # `Fatal` is an intentional exit with a message, rather than a crash.

@@ -18,6 +18,7 @@ from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
+from pybernetes.transport.event_loop import EventLoop
 
 from . import live, terminal
 from .cluster import FIELD_MANAGER, Cluster
@@ -52,7 +53,7 @@ def run(options: Options, echo: Callable[[str], None]) -> None:
     """Serve the console; `echo` prints a line. Raises ConsoleError."""
     with _listen(options.ports) as listener, suppress(asyncio.CancelledError):
         try:
-            uvloop.run(_serve(listener, options, echo))
+            uvloop.run(_serve(listener, options, echo), loop_factory=EventLoop)
         except KubeconfigError as error:
             raise ConsoleError(str(error)) from None
 

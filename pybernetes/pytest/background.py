@@ -7,10 +7,9 @@ from concurrent.futures import Future
 from contextvars import Context
 from typing import Any, TypeVar
 
-import uvloop
-
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.logs import NullOutput, write_to
+from pybernetes.transport.event_loop import EventLoop
 
 T = TypeVar("T")
 
@@ -22,7 +21,7 @@ class Background:
     """The thread that runs the in-process clusters and all clients."""
 
     def __init__(self) -> None:
-        self._loop = uvloop.new_event_loop()
+        self._loop = EventLoop()
         self._thread = threading.Thread(target=self._run, name="pybernetes", daemon=True)
         self._thread.start()
 

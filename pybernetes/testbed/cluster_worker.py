@@ -26,6 +26,7 @@ from pybernetes.engine.host.container_files import remove
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs
+from pybernetes.transport.event_loop import EventLoop
 
 from .clusters import FORK, KILL, WORKER, Channel, cause_of
 from .host import Host
@@ -75,7 +76,7 @@ async def _serve(descriptor: int, directory: Path) -> int:
 
 
 def _run_worker(descriptor: int, directory: Path) -> int:
-    return uvloop.run(_serve(descriptor, directory))
+    return uvloop.run(_serve(descriptor, directory), loop_factory=EventLoop)
 
 
 def main() -> None:

@@ -4,14 +4,15 @@ import asyncio
 from typing import Any
 
 import pytest
-import uvloop
+
+from pybernetes.transport.event_loop import EventLoop
 
 CANCEL_TIMEOUT_S = 30.0
 
 
 def new_uvloop() -> asyncio.AbstractEventLoop:
     """Return a uvloop on which pytest-timeout can end a test that hangs."""
-    loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()
+    loop: asyncio.AbstractEventLoop = EventLoop()
     loop.set_exception_handler(_cancel_on_timeout)
     return loop
 
