@@ -21,11 +21,12 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.logs import get_logger
+from pybernetes.machinery.host_restrictions import USE_FULL
 
 from ..config import Config
 from ..core.answers import decide
 from ..core.zone import Zone
-from ..relay.sockets import Network, Place
+from ..relay.sockets import Network, Place, needs_root
 from ..tasks import first_object
 from .datagram_batch import DatagramBatch
 from .forwarder import RESOLVER_TIMEOUT_S, Forwarder, Resolvers, Send
@@ -164,13 +165,19 @@ class DnsServer:
             except OSError as error:
                 if str(error) != last_error:
                     last_error = str(error)
-                    log.error(
-                        "cannot serve DNS, will retry",
-                        address=self.address,
-                        port=self.port,
-                        error=last_error,
-                    )
+                    self._report_bind_error(error)
             await asyncio.sleep(REBIND_S)
+
+    def _report_bind_error(self, error: OSError) -> None:
+        if needs_root(self.port, error):  # expected in a rootless cluster on the host's network
+            log.warning("no cluster DNS: its port needs root", port=self.port, fix=USE_FULL)
+        else:
+            log.error(
+                "cannot serve DNS, will retry",
+                address=self.address,
+                port=self.port,
+                error=str(error),
+            )
 
     def receive(self, message: bytes, send: Send, *, by_tcp: bool) -> None:
         """Handle a query and respond through `send`, possibly asynchronously."""

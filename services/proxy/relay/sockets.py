@@ -219,6 +219,11 @@ def connected_datagram_socket(network: Network, backend: Backend, client_ip: str
     return sock
 
 
+def needs_root(port: int, error: OSError) -> bool:
+    """Return whether a bind has failed because the host reserves ports below 1024 for root."""
+    return isinstance(error, PermissionError) and port < high_ports.UNPRIVILEGED_PORT_START
+
+
 def is_local_address(address: str) -> bool:
     """Return whether an address is local to this machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
