@@ -34,6 +34,7 @@ from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as RunningService
 from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
+from pybernetes.logs import get_logger
 
 from .boundaries import run_with_retries
 from .cgroups.pods import PodGroups, open_groups
@@ -72,6 +73,8 @@ from .volumes.local import LocalVolumes
 from .volumes.pods import PodVolumes
 from .volumes.sources import Sources
 from .volumes.tokens import Tokens
+
+log = get_logger("app")
 
 
 class _Shared(NamedTuple):
@@ -188,6 +191,8 @@ async def _open_shared(
 
     groups = open_groups(config, settings)
     resources.callback(groups.release)
+    if groups.disabled_reason:
+        log.warning("pod resource limits are not enforced on this node", why=groups.disabled_reason)
     runtime = await create_runtime(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     return _Shared(

@@ -374,7 +374,7 @@ class PodGroups:
 
 
 def open_groups(config: Config, settings: Settings) -> PodGroups:
-    """Set up this node's cgroups; log the reason if they are unavailable."""
+    """Set up this node's cgroups. If they are unavailable, `disabled_reason` says why."""
     root = settings.cgroup_root.rstrip("/") or _default_root(config)
     hierarchy = None
     disabled_reason = ""
@@ -394,7 +394,6 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     except (Unavailable, OSError) as error:
         is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
         disabled_reason = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
-        log.warning("pod resource limits are not enforced on this node", why=disabled_reason)
     return PodGroups(
         hierarchy=hierarchy,
         root=root,

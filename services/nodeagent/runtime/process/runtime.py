@@ -250,7 +250,7 @@ class ProcessRuntime(ContainerRuntime):
         restriction = await self._restriction()
         if restriction and not self._has_reported_restriction:
             self._has_reported_restriction = True
-            log.warning("containers may read all files of this user", why=restriction.cause)
+            log.warning("containers may read all files of this user", why=str(restriction))
         can_trace = bool(restriction) and self.shares_network and await self._engine.can_trace()
         traced_ip = self._choose_traced_ip(files, sandbox, config, emit, can_trace=can_trace)
 
