@@ -180,10 +180,10 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     from pybernetes.component.run import GC_THRESHOLDS
     from pybernetes.testbed import directory
     from pybernetes.testbed.clusters import EMPTY
-    from pybernetes.transport.event_loop import EventLoop
     from pybernetes.testbed.core.reproduction import literal
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
+    from pybernetes.transport.event_loop import EventLoop
 
     # `arguments.words` is the unparsed command line.
     command = _operator_command(arguments.words, arguments.operator)

@@ -20,7 +20,8 @@ import uvloop
 
 from pybernetes.uninterrupted import finish
 
-Connection = tuple[asyncio.Transport, asyncio.BaseProtocol]
+Connection = tuple[Any, asyncio.BaseProtocol]
+"""A transport and its protocol. The type stubs of uvloop misname the transport."""
 
 
 class EventLoop(uvloop.Loop):
