@@ -126,8 +126,9 @@ class PodManager:
         await self._static_pods_loaded.wait()  # until then, a static pod looks like an orphan
         while True:
             self._swept_at_s = self._clock.monotonic_s()
-            with contain_errors("sweep"):
-                await self._remove_orphans()
+            if not self._actions.runtime.fault:  # the runtime has logged its outage
+                with contain_errors("sweep"):
+                    await self._remove_orphans()
             await asyncio.sleep(SWEEP_INTERVAL_S)
 
     async def wait_readiness_checked(self) -> None:

@@ -13,6 +13,7 @@ from pybernetes.services.nodeagent.runtime.docker import runtime as docker
 from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from pybernetes.testing.ports import free_network
+from tests.support.waiting import eventually
 
 NETWORK = free_network()
 ENGINE = "/var/run/docker.sock"
@@ -57,7 +58,7 @@ async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> N
 
 @pytest.mark.docker
 async def test_events_resume_after_reconnecting_to_docker(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     proxy = SocketProxy(tmp_path / "engine.sock")
     await proxy.listen()
@@ -81,6 +82,7 @@ async def test_events_resume_after_reconnecting_to_docker(
             )
             await notified.wait()
             await proxy.disconnect()
+            await eventually(lambda: "Cannot connect" in runtime.fault)  # the second error
             notified.clear()
             await proxy.listen()
             await notified.wait()  # every pod is resynced after a reconnect
@@ -92,6 +94,7 @@ async def test_events_resume_after_reconnecting_to_docker(
             )
             await notified.wait()
         assert not follower.done()
+        assert capsys.readouterr().err.count("level=warning") == 1
     finally:
         follower.cancel()
         with suppress(asyncio.CancelledError):

@@ -44,20 +44,20 @@ class Changes:
         refuses the stream at once, so this loop then only polls.
         """
         before = await self._poll(set())
-        logged_cause = None
+        is_interrupted = False
         while True:
             try:
                 async for event in self._client.stub.GetContainerEvents(pb.GetEventsRequest()):
-                    logged_cause = None
+                    is_interrupted = False
                     labels = dict(event.pod_sandbox_status.labels)
                     is_on_this_node = self._node_labels.items() <= labels.items()
                     if is_on_this_node:
                         self._on_change(labels[POD])
             except RpcError as error:
                 is_supported = error.code() is not grpc.StatusCode.UNIMPLEMENTED
-                if is_supported and error.details() != logged_cause:
-                    logged_cause = error.details()
-                    log.warning("CRI event stream interrupted", why=logged_cause)
+                if is_supported and not is_interrupted:  # once per outage
+                    log.warning("CRI event stream interrupted", why=error.details())
+                is_interrupted = is_supported
             await asyncio.sleep(POLL_INTERVAL_S)
             before = await self._poll(before)
 

@@ -87,6 +87,7 @@ STOP_MARGIN_S = 10.0
 """How long to wait for the engine to report a container's exit after SIGKILL."""
 RECURSIVE_READ_ONLY_SINCE = 25
 """The first engine version that supports recursive read-only mounts."""
+OUTAGE_FIX = "start Docker; the node is NotReady until then"
 
 log = get_logger("docker-runtime")
 
@@ -154,10 +155,9 @@ class DockerRuntime(ContainerRuntime):
                 await self._follow_events()
             # `fault` says why the runtime is unavailable; it is empty while the runtime is healthy.
             except (DockerError, aiohttp.ClientError, OSError) as error:
-                fault = f"container runtime is down: {error}"
-                if fault != self.fault:
-                    log.warning("Docker event stream interrupted", why=str(error))
-                self.fault = fault
+                if not self.fault:  # once per outage, during which the error changes
+                    log.warning("Docker event stream interrupted", why=str(error), fix=OUTAGE_FIX)
+                self.fault = f"container runtime is down: {error}"
             await asyncio.sleep(RECONNECT_S)
 
     async def _follow_events(self) -> None:
