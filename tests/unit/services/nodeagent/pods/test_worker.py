@@ -12,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
@@ -181,3 +182,36 @@ async def test_the_pod_ip_is_hidden_during_a_mount_and_shown_during_a_pull(
             await node.watch_until(lambda: bool(node.pod("web").status.pod_ip))
             running.cancel()
         assert node.pod("web").status.phase == "Pending"
+
+
+@pytest.mark.parametrize("can_write_status", [True, False])
+async def test_a_rebooted_pod_is_marked_unready_and_starts_even_if_that_fails(
+    tmp_path, can_write_status
+):
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
+    async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
+        node.run("web", restartPolicy="Always")
+
+        async def boot():
+            """Run a new worker on an empty runtime; return the pod as `up` would leave it."""
+            runtime = await create_runtime(config, clock)
+            worker = PodWorker(node.pod("web"), one_node.actions(config, runtime), client, clock)
+            await runtime.start(lambda _uid: worker.poke())
+            async with asyncio.TaskGroup() as tasks:
+                running = tasks.create_task(worker.run())
+                await worker.readiness_checked.wait()
+                checked = node.pod("web")
+                await eventually(lambda: not worker.left())
+                running.cancel()
+            return checked
+
+        await boot()
+        if not can_write_status:
+            api.fail("Patch", Unavailable("the store has no quorum"))
+        [checked] = (await boot()).status.container_statuses
+        [restarted] = node.pod("web").status.container_statuses
+    assert checked.ready is not can_write_status
+    assert (restarted.ready, restarted.restart_count) == (True, 1)
