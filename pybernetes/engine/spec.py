@@ -36,7 +36,7 @@ class Mode(NamedTuple):
     is_host_root: bool = False
     """The shim can create devices, mount /sys, set trusted xattrs and become any user."""
     is_rootless: bool = False
-    """The shim is root of a user namespace."""
+    """The container is set up by root of a user namespace."""
     is_traced: bool = False
 
 
@@ -152,7 +152,7 @@ class Spec(NamedTuple):
     first_user: int = 0
     """The host's UID of root in `userns`."""
     cluster_userns: str = ""
-    """Rootless, the user namespace of the shim. If empty, the shim creates one."""
+    """Rootless, the user namespace in which the container is set up. If empty, one is created."""
     inside_userns: bool = False
     """The shim is in that namespace already."""
 

@@ -201,14 +201,14 @@ class Console:
         return poll
 
     def _handle_events(self, events_by_descriptor: dict[int, int]) -> None:
+        if self._listener.fileno() in events_by_descriptor:
+            self._accept_client()  # first, so that the client gets the output that is waiting
         for descriptor, events in events_by_descriptor.items():
             if descriptor == self._stdin and events & (select.POLLOUT | select.POLLERR):
                 self._flush_input()
             if descriptor in self._open_outputs:
                 if events != select.POLLOUT:  # a PTY master may be writable but not readable
                     self._forward_output(descriptor)
-            elif descriptor == self._listener.fileno():
-                self._accept_client()
             elif descriptor in self._clients:
                 self._serve_client(self._clients[descriptor], events)
 

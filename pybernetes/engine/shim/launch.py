@@ -50,7 +50,7 @@ class Launched(NamedTuple):
     - `stdout`, `stderr`, `stdin`: the pipes, as far as the container has them
     - `layer N`: a lock that keeps the image store from removing a layer
     """
-    stdin: bool
+    has_stdin: bool
     stdin_once: bool
     builder: int
     cgroups: list[str]
@@ -85,7 +85,7 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
     return Launched(
         pid=pid,
         descriptors=descriptors,
-        stdin=spec.stdin,
+        has_stdin=spec.stdin,
         stdin_once=spec.stdin_once,
         builder=spec.builder,
         cgroups=list(spec.cgroups),
@@ -170,8 +170,10 @@ def launch_in_fork(directory: str, boot: str) -> Launched:
         descriptors[message.decode()] = received[0]
     to_launcher.close()
     _, status = os.waitpid(launcher_pid, 0)
+    if os.WIFSIGNALED(status):
+        raise StartError("the launcher was killed")
     if status != 0:
-        raise StartError(message.decode(errors="replace") or "the launcher was killed")
+        raise StartError(message.decode(errors="replace"))
     return Launched(descriptors=descriptors, **marshal.loads(message))
 
 
@@ -179,6 +181,8 @@ def _be_launcher(directory: str, boot: str, shim_pid: int, to_shim: socket.socke
     exit_code = 1
     try:
         prctl.die_with_parent()
+        # Otherwise the first process would keep the socket open, and hide this process's death.
+        os.register_at_fork(after_in_child=to_shim.close)
         fields = launch(directory, boot, shim_pid)._asdict()
         for name, descriptor in fields.pop("descriptors").items():
             socket.send_fds(to_shim, [name.encode()], [descriptor])

@@ -10,6 +10,7 @@ import os
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import BinaryIO
 
 LINE_BYTES_MAX = 16 << 10
 """A longer line is split into several entries."""
@@ -40,7 +41,10 @@ class Log:
         self._files_max = files_max
         unfinished_lines, self._next_timestamp_ns = state
         self._unfinished_lines = dict(unfinished_lines)
-        self._open_file()
+        self.file: BinaryIO | None = None
+        """None while the file cannot be opened, as on a full disk. Each write tries again."""
+        with suppress(OSError):
+            self._open_file()
 
     @property
     def state(self) -> LogState:
@@ -88,17 +92,17 @@ class Log:
         return range(first_ns, self._next_timestamp_ns)
 
     def _append(self, entries: bytes) -> None:
-        if self.file.closed:  # the last rotation could not create the next file
-            self._open_file()
-        written_bytes = self.file.write(entries)
+        file = self.file or self._open_file()
+        written_bytes = file.write(entries)
         if written_bytes < len(entries):
-            self.file.truncate(self.file.tell() - written_bytes)  # leave no torn entry
-        elif self.file.tell() >= self._bytes_max:
+            file.truncate(file.tell() - written_bytes)  # leave no torn entry
+        elif file.tell() >= self._bytes_max:
+            self.file = None
+            file.close()
             self._rotate()
 
     def _rotate(self) -> None:
         """Start a new file, and drop the oldest file if there are too many."""
-        self.file.close()
         for age in reversed(range(self._files_max - 1)):
             with suppress(FileNotFoundError):  # the log has not been rotated that often yet
                 os.rename(self._path_at(age), self._path_at(age + 1))
@@ -108,10 +112,11 @@ class Log:
         """Return the path of the file that has been rotated `age` times."""
         return f"{self.path}.{age}" if age else self.path
 
-    def _open_file(self) -> None:
+    def _open_file(self) -> BinaryIO:
         self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
         if self.link:
             self._update_link()
+        return self.file
 
     def _update_link(self) -> None:
         """Link the current file into the collectors' directory, which containers may mount."""

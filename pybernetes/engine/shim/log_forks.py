@@ -40,22 +40,36 @@ def log_while_quiet(
     state = NEW_LOG
     # The first logger does not wait for output, since log collectors expect the log's link.
     for _ in range(LOGGERS_MAX):
-        result_reader, result_writer = os.pipe()
         try:
-            if os.fork() == 0:
-                _be_logger(open_log, state, outputs, poll, result_writer)
-        except OSError:  # out of memory or processes
-            os.close(result_reader)
+            result_reader = _fork_logger(open_log, state, outputs, poll)
+        except OSError:  # out of memory, processes or descriptors
             return state
-        finally:
-            os.close(result_writer)
         try:
             state = marshal.loads(_read_to_end(result_reader))
-        except EOFError:  # the logger has failed or was killed; its unfinished lines are lost
+        except EOFError:  # the logger has failed or was killed, and what it had read is lost
             return NEW_LOG
         if not _is_only_output(poll.poll(), outputs):
             break
     return state
+
+
+def _fork_logger(
+    open_log: Callable[[LogState], Log],
+    state: LogState,
+    outputs: Mapping[int, str],
+    poll: "select.poll",
+) -> int:
+    """Return the pipe to which the logger writes the log's state. Raises OSError."""
+    result_reader, result_writer = os.pipe()
+    try:
+        if os.fork() == 0:
+            _be_logger(open_log, state, outputs, poll, result_writer)
+    except OSError:
+        os.close(result_reader)
+        raise
+    finally:
+        os.close(result_writer)
+    return result_reader
 
 
 def _be_logger(

@@ -78,7 +78,7 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         stdin = descriptors.get("stdin")
     else:
         outputs = {terminal: "stdout"}
-        stdin = terminal if launched.stdin else None
+        stdin = terminal if launched.has_stdin else None
     log_state = NEW_LOG
     if may_use_forks:
         other_events = (descriptors["listener"], end_descriptor)

@@ -1,9 +1,9 @@
 """Creates a container's namespaces, or joins those of a running one.
 
-Both take two calls. The shim, which is the container's parent process, calls `prepare_to_create` or
-`prepare_to_join`, and forks. The child then calls `create` or `join`. The reason is that entering a
-PID namespace affects only later children, so the shim must enter it, and the user namespace that
-owns it, before the fork.
+Both take two calls. A parent process calls `prepare_to_create` or `prepare_to_join`, and forks. The
+child then calls `create` or `join`. The reason is that entering a PID namespace affects only later
+children, so the parent must enter it, and the user namespace that owns it, before the fork. That
+parent is a container's launcher (`launch.py`), or the shim of a command (`enter.py`).
 
 The fields `pidns`, `netns`, `ipcns`, `userns` and `cluster_userns` of a `Spec` are the paths of
 existing namespaces that the container shares, or else empty.
@@ -25,8 +25,8 @@ NS_GET_USERNS = 0xB701
 
 
 def prepare_to_create(spec: Spec) -> None:
-    """In the shim: become root of a rootless container, and choose the child's PID namespace."""
-    if not spec.inside_userns:  # otherwise the shim is in the right user namespace already
+    """In the parent: become root of a rootless container, and choose the child's PID namespace."""
+    if not spec.inside_userns:  # otherwise this process is in the right user namespace already
         if spec.cluster_userns:
             namespaces.enter(spec.cluster_userns)
         elif spec.mode.is_rootless:
@@ -62,7 +62,7 @@ def _unshare_flags(spec: Spec) -> int:
 
 
 def prepare_to_join(spec: Spec, container_pid: int) -> None:
-    """In the shim: enter a container's user and PID namespaces. Raises OSError."""
+    """In the parent: enter a container's user and PID namespaces. Raises OSError."""
     if not _may_have_namespaces(spec):
         return
     # Enter the user namespace that owns the container's mounts. The container's main process may

@@ -1,6 +1,6 @@
 """The steps that turn a forked process into a container's program, in their order.
 
-The shim, the process that watches the container, forks and calls `become_program` in the child.
+A descendant of the shim, the process that watches the container, calls `become_program`.
 That is the same for a container's first process, an `exec`, a probe and a Dockerfile's `RUN`. They
 differ only in that a first process creates the namespaces and the root, which the others join.
 

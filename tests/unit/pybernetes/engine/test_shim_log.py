@@ -61,3 +61,13 @@ def test_timestamps_follow_a_clock_that_is_set_back(log, tmp_path, monkeypatch):
     monkeypatch.setattr(time, "time_ns", lambda: 0)
     log.feed("stdout", b"after\n")
     assert timestamps_in(tmp_path / "log")[1] == "1970-01-01T00:00:00.000000000Z"
+
+
+def test_a_log_that_cannot_be_opened_loses_output_only_until_it_can(tmp_path):
+    path = tmp_path / "missing" / "log"
+    log = Log(str(path), bytes_max=1 << 20, files_max=2)
+    log.feed("stdout", b"lost\n")
+    path.parent.mkdir()
+    log.feed("stdout", b"kept\n")
+    log.file.close()
+    assert path.read_bytes().partition(b" stdout ")[2] == b"F kept\n"
