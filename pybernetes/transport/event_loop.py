@@ -5,12 +5,11 @@ cancelled in between, it closes the socket without telling its TLS layer. On a b
 handshake can end in that very gap. The TLS layer then writes to the closed socket, or fails a
 future that nobody awaits, and either logs a traceback.
 
-So uvloop's handshake is never cancelled here. Its socket is shut down instead, which fails it in
+So a handshake over TCP is never cancelled here. Its socket is shut down instead, which fails it in
 the ordinary way. Doing this in the loop also covers libraries, such as aiohttp.
 """
 
 import asyncio
-import os
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -22,6 +21,7 @@ from pybernetes.uninterrupted import finish
 
 Connection = tuple[Any, asyncio.BaseProtocol]
 """A transport and its protocol. The type stubs of uvloop misname the transport."""
+TLS_OPTIONS = ("ssl", "server_hostname", "ssl_handshake_timeout", "ssl_shutdown_timeout")
 
 
 class EventLoop(uvloop.Loop):
@@ -34,46 +34,41 @@ class EventLoop(uvloop.Loop):
         port: Any = None,
         **options: Any,
     ) -> Connection:
-        """Open a connection, as every event loop does. Raises OSError.
-
-        With TLS, pass `sock` to choose the local address or the address family.
-        """
+        """Open a connection, as every event loop does. Raises OSError."""
         if not options.get("ssl"):
             return await super().create_connection(protocol_factory, host, port, **options)
-        if options.get("server_hostname") is None:
-            options["server_hostname"] = host
-        if options.get("sock") is None:
-            options["sock"] = await self._connect_socket(host, port)
-        handshake = self.create_task(super().create_connection(protocol_factory, **options))
-        try:
-            await asyncio.wait([handshake])
-        except asyncio.CancelledError:
-            await finish(_abort(handshake, options["sock"]))
-            raise
-        return handshake.result()
-
-    async def _connect_socket(self, host: str, port: int) -> socket.socket:
-        """Connect to the first address of a host that accepts. Raises the last OSError."""
-        *others, last = await self.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        for family, *_, address in others:
-            with suppress(OSError):  # the next address may accept
-                return await self._connect_to(family, address)
-        family, *_, address = last
-        return await self._connect_to(family, address)
-
-    async def _connect_to(self, family: int, address: Any) -> socket.socket:
+        tls_options = {name: options.pop(name) for name in TLS_OPTIONS if name in options}
+        if tls_options.get("server_hostname") is None:
+            tls_options["server_hostname"] = host
         with ExitStack() as on_failure:
-            sock = on_failure.enter_context(socket.socket(family))
-            sock.setblocking(False)
+            sock = options.get("sock")
+            if sock is None:
+                taker = _SocketTaker(on_failure)
+                await super().create_connection(lambda: taker, host, port, **options)
+                sock = taker.socket
+            connecting = super().create_connection(protocol_factory, sock=sock, **tls_options)
+            handshake = self.create_task(connecting)
             try:
-                await self.sock_connect(sock, address)
-            except OSError as error:
-                if error.errno is None:
-                    raise
-                # `sock_connect` words every error as "Connect call failed".
-                raise OSError(error.errno, os.strerror(error.errno)) from error
+                await asyncio.wait([handshake])
+            except asyncio.CancelledError:
+                await finish(_abort(handshake, sock))
+                raise
+            connection = handshake.result()
             on_failure.pop_all()
-        return sock
+        return connection
+
+
+class _SocketTaker(asyncio.Protocol):
+    """Takes the socket of a new plain connection, so that uvloop does the resolving and dialing."""
+
+    socket: socket.socket
+
+    def __init__(self, on_failure: ExitStack) -> None:
+        self._on_failure = on_failure
+
+    def connection_made(self, transport: Any) -> None:
+        self.socket = self._on_failure.enter_context(transport.get_extra_info("socket").dup())
+        transport.abort()
 
 
 async def _abort(handshake: asyncio.Task[Connection], sock: socket.socket) -> None:

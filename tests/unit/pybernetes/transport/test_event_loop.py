@@ -144,3 +144,13 @@ async def test_a_refused_connection_says_so():
     with pytest.raises(ConnectionRefusedError) as caught:
         await asyncio.open_connection("127.0.0.1", free_port(), ssl=client_context())
     assert caught.value.strerror == "Connection refused"
+
+
+async def test_a_connection_uses_the_given_local_address(server):
+    server.serve(complete_handshake)
+    local_address = ("127.0.0.2", 0)
+    _, writer = await asyncio.open_connection(
+        *server.address, ssl=client_context(), local_addr=local_address
+    )
+    assert writer.get_extra_info("sockname")[0] == "127.0.0.2"
+    writer.transport.abort()
