@@ -150,6 +150,7 @@ class Heartbeat:
         self._not_ready_message = ""
         """The message that `not_ready` has set; "" if it was not called."""
         self._is_registered = False
+        self._has_registered_once = asyncio.Event()
         self._is_announcement_held = False
         # The agent replaces the following callbacks when it connects its parts.
         self.on_registered: Callable[[], None] = lambda: None
@@ -197,6 +198,7 @@ class Heartbeat:
                 self._last_report.reachable = True
                 if not self._is_registered:
                     self._is_registered = True
+                    self._has_registered_once.set()
                     self.on_registered()
                 self._last_report.poke_count = poke_count
                 self._announce_ready()
@@ -211,6 +213,7 @@ class Heartbeat:
         Heartbeats are sent meanwhile.
         """
         self._is_announcement_held = True
+        await self._has_registered_once.wait()  # a worker may boot long before its control plane
         try:
             async with asyncio.timeout(ANNOUNCEMENT_HOLD_S):
                 await until()
