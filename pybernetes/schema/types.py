@@ -6,8 +6,8 @@ of the 500 messages. "Rules" are our custom protobuf options, which state what K
 Go tags and markers, such as defaults and merge keys.
 """
 
-import enum
 import copy
+import enum
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal, Protocol

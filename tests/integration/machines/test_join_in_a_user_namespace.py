@@ -11,7 +11,7 @@ from tests.support.paths import ROOT
 from tests.support.requirements import UNSHARE
 
 
-@pytest.mark.quick
+@pytest.mark.core
 @pytest.mark.needs("user-namespaces")
 def test_a_worker_joins_and_its_node_becomes_ready(tmp_path):
     output = subprocess.check_output(
