@@ -139,10 +139,11 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 	$(CONSOLE_TOOLS)/.bin/biome check $(if $(FIX),--write) --error-on-warnings --config-path tools/console pybernetes/console/static
 	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
 
-# Few of these tests wait, and each worker imports them all.
+# Few of these tests wait, and each worker imports them all. None uses Hypothesis, whose plugin
+# would still parse all our source.
 test: LANES = 3
 test: try-clients  ## run the quick tests, which touch every feature (LANES=3 workers)
-	$(PYTEST_LANES) -m 'not long and not hosts' --junitxml=dist/junit-quick.xml
+	$(PYTEST_LANES) -m 'not long and not hosts' -p no:hypothesispytest --junitxml=dist/junit-quick.xml
 
 .PHONY: test-long
 test-long: try-clients  ## run all other tests; many need root, Docker or etcd (AREA=store for one area, SHARD=2/3 for a third, LANES=5 workers)
