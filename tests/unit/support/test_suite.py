@@ -67,6 +67,16 @@ def test_implied(): ...
 @pytest.mark.needs("root")
 def test_long(): ...
 """
+EXPENSIVE = """
+import pytest
+from hypothesis import given, strategies
+
+@given(strategies.none())
+def test_generated(nothing): ...
+
+@pytest.mark.parametrize("case", range(7))
+def test_table(case): ...
+"""
 NAMESPACES = """
 import os, pathlib, pytest, socket
 from tests.support.requirements import require
@@ -201,6 +211,12 @@ def test_each_test_is_in_one_tier_and_the_core_runs_beside_any_shard(tmp_path, f
 def test_a_quick_test_that_needs_root_is_in_the_core(tmp_path, tier, tests):
     output = run_suite(tmp_path, PRIVILEGED, "--collect-only", "-m", tier).stdout
     assert re.findall(r"::test_(\S+)", output) == tests
+
+
+@pytest.mark.long
+def test_generated_tests_and_later_cases_are_in_the_core(tmp_path):
+    output = run_suite(tmp_path, EXPENSIVE, "--collect-only", "-m", "core").stdout
+    assert re.findall(r"::test_(\S+)", output) == ["generated", "table[5]", "table[6]"]
 
 
 @pytest.mark.long
