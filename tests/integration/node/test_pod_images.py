@@ -132,6 +132,12 @@ def test_command_found_on_the_host_runs_without_pulling_the_image(pyb: Pyb) -> N
     )
 
 
+def test_absolute_command_is_found_on_the_host_despite_a_working_dir(pyb: Pyb) -> None:
+    pyb.apply(pod("own", "example.invalid/none:1", command=["/bin/pwd"], workingDir="/usr"))
+    wait_for_exit(pyb, "own")
+    assert pyb.logs("own") == "/usr\n"
+
+
 def test_image_pull_secret_grants_access_to_a_private_registry(pyb: Pyb) -> None:
     with ImageRegistry() as private:
         name = private.add("secret/app:1", web_image())

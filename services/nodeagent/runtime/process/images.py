@@ -366,7 +366,7 @@ def _has_program(config: ContainerConfig) -> bool:
         default_path = f"{STANDARD_PATH}:{os.environ.get('PATH', '')}"
         directories = (config.env.get("PATH") or default_path).split(":")
     return any(
-        os.access(_host_path(config, f"{directory}/{program}"), os.X_OK)
+        os.access(_host_path(config, os.path.join(directory, program)), os.X_OK)
         for directory in directories
         if directory
     )
