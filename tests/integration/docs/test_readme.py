@@ -52,5 +52,5 @@ def test_the_demo_runs_on_grpcio_and_docker(tmp_path: Path) -> None:
     finally:
         run(*clean, *installed, env=env)
     assert (spec["transport"], spec["runtime"]) == ("grpcio", "docker")
-    assert "no acknowledged entry was lost" in output
-    assert "its successor has kept all entries" in output
+    assert "No acknowledged entry was lost" in output
+    assert "The new pod has the same volume, with every entry" in output
