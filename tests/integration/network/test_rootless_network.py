@@ -316,17 +316,19 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         except OSError:  # the process has exited or belongs to another user
             return ""
 
-    cluster_namespace = user_namespace_of(
-        Path("/proc", str(run_dir.running_pids(rootless.spec.run)["network"]))
-    )
+    holder = run_dir.running_pids(rootless.spec.run)["network"]
+    cluster_namespace = user_namespace_of(Path("/proc", str(holder)))
     inside = [
         int(each.name)
         for each in Path("/proc").glob("[0-9]*")
         if user_namespace_of(each) == cluster_namespace
     ]
-    assert len(inside) >= 5  # the holder process, plus each pod's shim and server
+    servers = [pid for pid in inside if pid != holder]
+    assert len(servers) == len(rootless.pods())
+    # A server's parent is its shim, which stays outside the namespaces.
+    shims = [int(run("ps", "--format=ppid=", f"--pid={pid}")) for pid in servers]
     rootless.run("down")
-    assert [pid for pid in inside if not run_dir.wait_gone(pid, WAIT_S)] == []
+    assert [pid for pid in inside + shims if not run_dir.wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 
