@@ -112,7 +112,7 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
         vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
     )
     assert f"or cluster DNS), because {APPARMOR.cause}. Fix: printf " in output
-    assert "its successor has kept all entries" in output
+    assert "The new pod has the same volume, with every entry" in output
     pod = start("web", "sleep 9999")
     events = on_ubuntu(vm, f"pybernetes down --purge; {UP} --full; {LOAD}; {pod} kubectl events")
     assert f"without isolation or limits, because {APPARMOR.cause}. Fix: printf " in events
