@@ -13,6 +13,7 @@ import marshal
 import os
 import select
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import NoReturn
 
 from pybernetes.linux import prctl
@@ -41,11 +42,16 @@ def log_while_quiet(
     # The first logger does not wait for output, since log collectors expect the log's link.
     for _ in range(LOGGERS_MAX):
         try:
-            result_reader = _fork_logger(open_log, state, outputs, poll)
+            logger_pid, result_reader = _fork_logger(open_log, state, outputs, poll)
         except OSError:  # out of memory, processes or descriptors
             return state
+        result = _read_to_end(result_reader)
+        # Python runs no signal handler during a poll that began just after the signal. So the
+        # shim's handler of SIGCHLD may have reaped the logger already, but cannot be relied on.
+        with suppress(ChildProcessError):
+            os.waitpid(logger_pid, 0)
         try:
-            state = marshal.loads(_read_to_end(result_reader))
+            state = marshal.loads(result)
         except EOFError:  # the logger has failed or was killed, and what it had read is lost
             return NEW_LOG
         if not _is_only_output(poll.poll(), outputs):
@@ -58,18 +64,19 @@ def _fork_logger(
     state: LogState,
     outputs: Mapping[int, str],
     poll: "select.poll",
-) -> int:
-    """Return the pipe to which the logger writes the log's state. Raises OSError."""
+) -> tuple[int, int]:
+    """Return the logger's PID, and the pipe to which it writes the log's state. Raises OSError."""
     result_reader, result_writer = os.pipe()
     try:
-        if os.fork() == 0:
+        pid = os.fork()
+        if pid == 0:
             _be_logger(open_log, state, outputs, poll, result_writer)
     except OSError:
         os.close(result_reader)
         raise
     finally:
         os.close(result_writer)
-    return result_reader
+    return pid, result_reader
 
 
 def _be_logger(

@@ -25,6 +25,19 @@ log_forks.PAUSE_MS = 1
 client, _peer = socket.socketpair()
 run.run(sys.argv[1], "", client)
 """
+CHILDREN_AFTER_LOGGING = """
+import os, sys
+from pybernetes.engine.shim import log, log_forks
+event, writer = os.pipe()
+os.close(writer)
+def open_log(state):
+    return log.Log(path=sys.argv[1], bytes_max=999, files_max=2, link="", state=state)
+log_forks.log_while_quiet(open_log, outputs={}, other_events=[event])
+try:
+    print(os.wait())
+except ChildProcessError:
+    print("none")
+"""
 WRITE_PIECES = """
 import ast, os, sys, time
 for descriptor, piece, pause_s in ast.literal_eval(open(sys.argv[1]).read()):
@@ -98,6 +111,11 @@ async def test_a_container_and_its_logger_die_with_their_shim(tmp_path):
         started = container.started()
         os.kill(started.shim, signal.SIGKILL)
         await eventually(lambda: [start_time(logger), start_time(started.pid)], [None, None])
+
+
+def test_a_logger_is_reaped_even_if_no_signal_handler_runs(tmp_path):
+    command = [sys.executable, "-c", CHILDREN_AFTER_LOGGING, tmp_path / "log"]
+    assert subprocess.check_output(command, text=True) == "none\n"
 
 
 @pytest.mark.parametrize("seed", range(4))
