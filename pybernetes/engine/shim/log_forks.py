@@ -46,10 +46,7 @@ def log_while_quiet(
         except OSError:  # out of memory, processes or descriptors
             return state
         result = _read_to_end(result_reader)
-        # Python runs no signal handler during a poll that began just after the signal. So the
-        # shim's handler of SIGCHLD may have reaped the logger already, but cannot be relied on.
-        with suppress(ChildProcessError):
-            os.waitpid(logger_pid, 0)
+        _reap_logger(logger_pid)
         try:
             state = marshal.loads(result)
         except EOFError:  # the logger has failed or was killed, and what it had read is lost
@@ -101,6 +98,16 @@ def _be_logger(
             result.write(marshal.dumps(log.state))
     finally:
         os._exit(0)  # after an error, the shim takes over, and meets that error itself
+
+
+def _reap_logger(pid: int) -> None:
+    """Wait for a logger that is exiting, so that it does not stay a zombie.
+
+    The shim's handler of SIGCHLD is not enough. If the signal arrives just before the shim starts
+    to poll, Python runs the handler only when that poll returns, which may be much later.
+    """
+    with suppress(ChildProcessError):  # the handler has reaped it already
+        os.waitpid(pid, 0)
 
 
 def _is_only_output(events: list[tuple[int, int]], outputs: Mapping[int, str]) -> bool:

@@ -25,14 +25,14 @@ log_forks.PAUSE_MS = 1
 client, _peer = socket.socketpair()
 run.run(sys.argv[1], "", client)
 """
-CHILDREN_AFTER_LOGGING = """
+PRINT_CHILD_LEFT_BY_LOGGING = """
 import os, sys
 from pybernetes.engine.shim import log, log_forks
-event, writer = os.pipe()
-os.close(writer)
+ready_event, writer = os.pipe()
+os.close(writer)  # the pipe is now readable, so the first logger exits at once
 def open_log(state):
     return log.Log(path=sys.argv[1], bytes_max=999, files_max=2, link="", state=state)
-log_forks.log_while_quiet(open_log, outputs={}, other_events=[event])
+log_forks.log_while_quiet(open_log, outputs={}, other_events=[ready_event])
 try:
     print(os.wait())
 except ChildProcessError:
@@ -114,7 +114,7 @@ async def test_a_container_and_its_logger_die_with_their_shim(tmp_path):
 
 
 def test_a_logger_is_reaped_even_if_no_signal_handler_runs(tmp_path):
-    command = [sys.executable, "-c", CHILDREN_AFTER_LOGGING, tmp_path / "log"]
+    command = [sys.executable, "-c", PRINT_CHILD_LEFT_BY_LOGGING, tmp_path / "log"]
     assert subprocess.check_output(command, text=True) == "none\n"
 
 
