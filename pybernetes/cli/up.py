@@ -136,11 +136,12 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
 def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
     """Return the values that the flags set, with --full spelled out. Raises ClusterError."""
     values = given_values(arguments, SETTINGS)
-    if arguments.full:
+    if arguments.full or arguments.strict:
+        flag = "--strict" if arguments.strict else "--full"
         for name, implied in FULL.items():
             value = values.setdefault(name, implied)
             if value != implied:
-                raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
+                raise ClusterError(f"{flag} cannot be combined with {flag_of(name)} {value}")
     return with_split_ranges(values)  # a dual-stack --service-cidr becomes two fields
 
 

@@ -54,6 +54,14 @@ class ClusterSettings:
         metavar="VERSION",
         inherited_by=Machines.ALL,
     ).field()
+    strict: bool = Setting(
+        False,
+        "forgive nothing that Kubernetes does not, so that a test that passes here passes there;"
+        " implies --full",
+        passed_to=(Service.APISERVER, Service.CONTROLLER, Service.NODE_AGENT, Service.PROXY),
+        inherited_by=Machines.ALL,
+        is_in_bootstrap_kubeconfig=True,
+    ).field()
 
     runtime: str = Setting(
         "auto",

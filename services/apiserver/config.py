@@ -38,6 +38,7 @@ class Config(FlowControlOptions):
     listen: str = option(
         "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
     )
+    strict: bool = option(False, "forgive nothing that Kubernetes does not")
     extra_listen: str = option(
         "", "second address like --listen, for pods that cannot reach that one"
     )

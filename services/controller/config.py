@@ -37,6 +37,7 @@ class Config(ComponentOptions):
     """The built-in controllers (kube-controller-manager)."""
 
     listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")
+    strict: bool = option(False, "forgive nothing that Kubernetes does not")
     leader_elect: bool = option(True, "use leader election, so that only one replica is active")
     identity: str = option(
         "", "holder identity in the leader election Lease; if empty, host name and --listen"

@@ -50,6 +50,7 @@ class Config(ComponentOptions):
         Path("/etc/resolv.conf"), "resolv.conf for pods with dnsPolicy Default"
     )
     listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
+    strict: bool = option(False, "forgive nothing that Kubernetes does not")
     data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
     runtime: str = option(
         "auto", "container runtime: auto (Docker if available), process, docker or cri"

@@ -1,0 +1,14 @@
+"""The Warning events about an application's faults that Kubernetes would expose.
+
+A default cluster *forgives* some faults: it hides a failure that Kubernetes would let happen. A
+strict cluster (`up --strict`) lets it happen too. Both record an event whose message names the
+cause and a fix. `why`, the console and the pytest plugin find these events by their reason.
+"""
+
+from typing import Final
+
+FORGIVEN: Final = "FailureForgiven"
+"""The reason of an event about a failure that a default cluster has hidden."""
+CONNECTIONS_FAILED: Final = "ConnectionsFailed"
+"""The reason of an event about connections to a Service that have failed, as on Kubernetes."""
+REASONS: Final = (FORGIVEN, CONNECTIONS_FAILED)
