@@ -2,6 +2,7 @@
 
 Needs the requirement `kubelet`. All programs are those beside the kubelet. They run without leader
 election and without limits on their request rates, and their certificates exist before the start.
+kube-proxy has kind's settings. `kind_network.py` adds the rest of kind's network.
 """
 
 import json
@@ -23,9 +24,17 @@ from .api import API_PORT, local_request
 from .machine import Machine
 
 NODE = "node-1"
+CLUSTER_CIDR = "10.244.0.0/16"
 POD_CIDR = "10.244.1.0/24"
 SERVICE_CIDR = "10.96.0.0/16"
 DNS = "10.96.0.10"
+API_NAMES = (
+    "kubernetes",
+    "kubernetes.default",
+    "kubernetes.default.svc",
+    "kubernetes.default.svc.cluster.local",
+)
+CNI_CONFIG = "cni/pods.conflist"
 PAUSE = "localhost/pause:1"
 SOCKET = "/run/containerd/containerd.sock"
 CONTAINERD = """
@@ -66,7 +75,7 @@ class KubernetesMachine(Machine):
     def install(self, **kubelet: object) -> None:
         """Write the certificates and the settings; `kubelet` adds to its KubeletConfiguration."""
         pki = self.data_dir / "pki"
-        hosts = ["127.0.0.1", self.address, "10.96.0.1"]
+        hosts = ["127.0.0.1", self.address, "10.96.0.1", *API_NAMES]
         admin = issuer.issue(issuer.make_ca(pki), "admin", ["system:masters"], hosts, pki)
         (pki / "sa.pub").write_bytes(issuer.public_key(pki / "sa.key"))
         settings = {"directory": self.directory, "pause": PAUSE, "plugins": CNI_PLUGINS}
@@ -75,7 +84,7 @@ class KubernetesMachine(Machine):
         bridge = {"type": "bridge", "bridge": "cni0", "isGateway": True, "ipam": ipam}
         network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]}
         for name, tree in {
-            "cni/pods.conflist": network,
+            CNI_CONFIG: network,
             "data/kubeconfig": _kubeconfig(admin),
             "kubelet.json": {**self._kubelet_settings(admin), **kubelet},
         }.items():
@@ -131,6 +140,9 @@ class KubernetesMachine(Machine):
             bin / "kube-proxy",
             config,
             f"--hostname-override={NODE}",
+            "--proxy-mode=iptables",
+            "--iptables-min-sync-period=1s",
+            f"--cluster-cidr={CLUSTER_CIDR}",
             "--oom-score-adj=0",
             "--conntrack-max-per-core=0",
             "--conntrack-tcp-timeout-established=0",
