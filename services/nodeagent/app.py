@@ -40,6 +40,7 @@ from .boundaries import run_with_retries
 from .cgroups.pods import PodGroups, open_groups
 from .config import Config
 from .core.node.settings import Settings
+from .core.pods.probes import DEFAULT_TIMING, KUBELET_TIMING, SIMULATED_TIMING
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
@@ -266,10 +267,11 @@ def _build_actions(
 ) -> PodActions:
     config = shared.config
     backoff_max_s = int(shared.settings.crash_loop_back_off.max_container_restart_period)
+    timing = KUBELET_TIMING if config.strict else DEFAULT_TIMING
     return PodActions(
         config=config,
         runtime=shared.runtime,
-        prober=Prober(shared.runtime, config.release, freezer),
+        prober=Prober(shared.runtime, config.release, freezer, timing),
         references=references,
         volumes=PodVolumes(config, shared.client, shared.runtime, shared.recorder),
         devices=PodDevices(shared.client, config),
@@ -347,7 +349,8 @@ def _with_simulator(
     runtime = actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
     prober_class = InstantProber if config.skip_probe_delays else NoProber
-    prober = prober_class(runtime, config.release, actions.prober.freezer)
+    timing = KUBELET_TIMING if config.strict else SIMULATED_TIMING
+    prober = prober_class(runtime, config.release, actions.prober.freezer, timing)
     return replace(actions, prober=prober, simulator=simulator)
 
 

@@ -12,18 +12,18 @@ from http import HTTPStatus
 from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
-from pybernetes.component import timers
 from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..boundaries import contain_errors, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
-from ..core.pods.probes import Kind, Verdict, probes_of
+from ..core.pods.probes import DEFAULT_TIMING, Kind, Timing, Verdict, probes_of
 from ..runtime import connections
 from ..runtime.protocol import ContainerRuntime, StartError
 from ..volumes.freezer import Freezer
 from . import grpc_probe, http_probe
 from .counts import Counts, probe_labels
+from .ticker import Ticker
 
 OUTPUT_BYTES_MAX = 10 << 10
 
@@ -42,8 +42,13 @@ class Prober:
     """Runs probe and hook actions against this node's containers."""
 
     def __init__(
-        self, runtime: ContainerRuntime, release: Release = DEFAULT, freezer: Freezer | None = None
+        self,
+        runtime: ContainerRuntime,
+        release: Release = DEFAULT,
+        freezer: Freezer | None = None,
+        timing: Timing = DEFAULT_TIMING,
     ) -> None:
+        self.timing = timing
         self.release = release
         self.freezer = freezer or Freezer(runtime)
         self._runtime = runtime
@@ -191,12 +196,13 @@ async def probe_loop(
     container: Container,
     kind: Kind,
     probe: Probe,
+    ticker: Ticker,
     ip: str,
     initial_verdict: Verdict,
     on_result: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[str, str], None],
 ) -> None:
-    """Probe periodically; pass each verdict, with a failure's output, to `on_result`.
+    """Probe at each tick; pass each verdict, with a failure's output, to `on_result`.
 
     `warn` emits an event, given its reason and message. As in the kubelet, a probe that could not
     run counts neither as a success nor as a failure. A startup probe stops after its first success.
@@ -213,6 +219,7 @@ async def probe_loop(
     uid = pod.metadata.uid
     try:
         while True:
+            await ticker.wait()
             timeout_s = float(probe.timeout_seconds or 1)
             started_s = perf_counter()
             # An exception in this block is logged and passed to `on_error`, and the loop goes on.
@@ -227,7 +234,6 @@ async def probe_loop(
                     warn("ProbeWarning", f"{kind.value} probe warning: {output}")
             if kind is Kind.STARTUP and verdict.passing:
                 return
-            await timers.sleep(probe.period_seconds or 10)
     finally:
         counts.forget_probes(labels, uid)
 

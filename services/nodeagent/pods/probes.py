@@ -1,8 +1,12 @@
 """The probes of one pod: a task for each probe of each running container.
 
 The pod worker calls `PodProbes.follow` in each sync. A *run* is one execution of a container, and a
-*verdict* is a probe's result after its thresholds. A container without probes gets a short startup
-check instead (`startup.py`).
+*verdict* is a probe's result after its thresholds. A container without probes may get a short
+startup check instead (`startup.py`).
+
+A kubelet does not probe when `initialDelaySeconds` have passed. It starts a ticker for each probe
+just before the pod's first container, keeps it across restarts, and skips the ticks that come too
+early. So with a delay of 3 s and a period of 30 s, the first probe comes after 30 s.
 """
 
 import asyncio
@@ -11,7 +15,7 @@ from dataclasses import field, replace
 from datetime import datetime
 from functools import partial
 
-from pybernetes.api.core_v1 import Container, Pod
+from pybernetes.api.core_v1 import Container, Pod, Probe
 from pybernetes.client.events import EventRecorder
 from pybernetes.component import timers
 from pybernetes.primitives.dataclass import dataclass
@@ -19,9 +23,12 @@ from pybernetes.rules.pod_resources import is_sidecar
 
 from ..boundaries import contain_errors
 from ..core.pods.observed import ContainerRun, Observed
-from ..core.pods.probes import Health, Kind, Verdict, health, initial_verdict, probes_of
+from ..core.pods.probes import RELIST_S, Health, Kind, Verdict, health, initial_verdict, probes_of
 from .prober import Prober, probe_loop
 from .startup import wait_until_started
+from .ticker import Ticker
+
+DEFAULT_PERIOD_S = 10
 
 
 @dataclass(slots=True)
@@ -29,9 +36,10 @@ class _ProbeState:
     """The probe state of one run."""
 
     run_id: str
-    age_s: float
-    """How long the container had run when its probes began."""
+    started_s: float
+    """When the run started, as a time of `timers.source()`."""
     verdicts: dict[Kind, Verdict]
+    tickers: dict[Kind, Ticker] = field(default_factory=dict)
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     """The probes' tasks. Each task's name starts with its kind of probe, such as `Readiness`."""
     is_starting: bool = False
@@ -63,6 +71,9 @@ class PodProbes:
         self._recorder = recorder
         self._on_change = on_change
         self._states: dict[str, _ProbeState] = {}
+        self._timing = prober.timing
+        self._first_started_at: datetime | None = None
+        """When the pod's first container started, which is the origin of the ticks."""
 
     def is_starting(self) -> bool:
         """Return whether a container without probes has not finished starting."""
@@ -77,6 +88,9 @@ class PodProbes:
 
         Kubernetes: the probe manager's `AddPod`, `StopLivenessAndStartup` and `UpdatePodStatus`.
         """
+        if self._first_started_at is None:
+            starts = (run.started_at for runs in observed.runs.values() for run in runs)
+            self._first_started_at = min(starts, default=None)
         running = {run.name: run for run in observed.running()}
         for name in [name for name in self._states if name not in running]:
             self._stop_probes(name)
@@ -89,7 +103,7 @@ class PodProbes:
             if state is None or state.run_id != run.id:
                 self._stop_probes(container.name)
                 state = self._start_probes(pod, observed, container, run, now)
-                if _needs_startup_check(pod, container, run, state):
+                if self._timing.checks_startup and _needs_startup_check(pod, container, run, state):
                     state.is_starting = True
                     work = self._await_startup(state, run.pid)
                     # With this name, `cancel_all_but_readiness` spares the task.
@@ -98,10 +112,18 @@ class PodProbes:
             if is_ending or pod.metadata.deletion_timestamp is not None:
                 state.cancel_all_but_readiness()
             probed = health(container, state.verdicts)
+            if probed.started and not probed.ready:
+                self._trigger_readiness_probe(state)
             by_container[container.name] = replace(
                 probed, ready=probed.ready and not state.is_starting
             )
         return by_container
+
+    def _trigger_readiness_probe(self, state: _ProbeState) -> None:
+        """Ask for an extra readiness probe, as a kubelet does in each sync of an unready pod."""
+        ticker = state.tickers.get(Kind.READINESS)
+        if ticker is not None and Kind.READINESS in self._timing.ticked:
+            ticker.trigger(container_start_s=state.started_s)
 
     async def _await_startup(self, state: _ProbeState, pid: int) -> None:
         with contain_errors("startup check", pid=pid):  # after an error, the container is ready
@@ -125,8 +147,9 @@ class PodProbes:
     ) -> _ProbeState:
         restored = _restored_verdicts(pod, container, run.id)
         age_s = max(0.0, (now - run.started_at).total_seconds())
+        started_s = timers.source().time() - age_s
         # `known_verdicts` is empty on a real node. A simulated one knows them without probing.
-        state = _ProbeState(run.id, age_s, restored | self._prober.known_verdicts(container))
+        state = _ProbeState(run.id, started_s, restored | self._prober.known_verdicts(container))
         self._states[container.name] = state
         if pod.metadata.deletion_timestamp is not None:
             return state  # as in the kubelet, a terminating pod is not probed
@@ -141,10 +164,23 @@ class PodProbes:
                 self._on_change()
 
         ip = observed.sandbox.ip if observed.sandbox else ""
-        for kind in probes_of(container):
+        for kind, probe in probes_of(container).items():
+            if kind in self._timing.ticked:
+                state.tickers[kind] = self._kubelet_ticker(probe, run, started_s)
             work = self._run_probe(state, pod, container, kind, ip, on_result)
             state.tasks.append(self.tasks.create_task(work, name=f"{kind.value}-{container.name}"))
         return state
+
+    def _kubelet_ticker(self, probe: Probe, run: ContainerRun, started_s: float) -> Ticker:
+        """Return a ticker that goes on with the ticks of the pod's earlier runs."""
+        head_start_s = (run.started_at - (self._first_started_at or run.started_at)).total_seconds()
+        # A kubelet's ticker is about one relist older than the first container, so it also skips a
+        # tick that comes just as the delay ends.
+        return Ticker(
+            origin_s=started_s - head_start_s,
+            period_s=probe.period_seconds or DEFAULT_PERIOD_S,
+            not_before_s=started_s + probe.initial_delay_seconds + RELIST_S,
+        )
 
     def _warn(self, pod: Pod, container: Container, reason: str, text: str) -> None:
         list_name = "initContainers" if container in pod.spec.init_containers else "containers"
@@ -162,7 +198,6 @@ class PodProbes:
     ) -> None:
         """Run one probe's loop; liveness and readiness wait for the startup probe."""
         probe = probes_of(container)[kind]
-        await timers.sleep(max(0.0, probe.initial_delay_seconds - state.age_s))
         if kind is not Kind.STARTUP and container.startup_probe is not None:
             startup_tasks = (task for task in state.tasks if task.get_name().startswith("Startup"))
             startup_task = next(startup_tasks, None)
@@ -172,17 +207,29 @@ class PodProbes:
         verdict = state.verdict_of(kind)
         if kind is Kind.STARTUP and verdict.passing:
             return
+        if ticker := state.tickers.get(kind):
+            ticker.skip_past_ticks()
+        else:
+            ticker = _immediate_ticker(probe, state.started_s)
         await probe_loop(
             self._prober,
             pod,
             container,
             kind=kind,
             probe=probe,
+            ticker=ticker,
             ip=ip,
             initial_verdict=verdict,
             on_result=on_result,
             warn=partial(self._warn, pod, container),
         )
+
+
+def _immediate_ticker(probe: Probe, started_s: float) -> Ticker:
+    """Return a ticker whose first tick comes now, or when the initial delay ends."""
+    first_s = max(timers.source().time(), started_s + probe.initial_delay_seconds)
+    period_s = probe.period_seconds or DEFAULT_PERIOD_S
+    return Ticker(origin_s=first_s, period_s=period_s, not_before_s=first_s)
 
 
 def _needs_startup_check(

@@ -13,11 +13,10 @@ from typing import Final
 
 from pybernetes.linux.pids import read_proc_file
 
-BUSY_MAX_S: Final = 1.0
-"""How long a busy container counts as starting.
+from ..core.pods.probes import RELIST_S
 
-Source: the kubelet's relist period, after which it first sees a new container.
-"""
+BUSY_MAX_S: Final = RELIST_S
+"""How long a busy container counts as starting."""
 EXITED_MAX_S: Final = 5.0
 """How long a runtime may take to report an exit; after that, the pid was not the container's."""
 POLL_MIN_S = 0.002

@@ -1,13 +1,18 @@
-"""Turns readiness, startup and liveness probe results into verdicts. Pure.
+"""When readiness, startup and liveness probes run, and the verdicts of their results. Pure.
 
 Source: kubelet, pkg/kubelet/prober (worker.go).
 """
 
+import math
 from dataclasses import replace
 from enum import Enum
+from typing import Final
 
 from pybernetes.api.core_v1 import Container, Probe
 from pybernetes.primitives.dataclass import dataclass
+
+RELIST_S: Final = 1.0
+"""How long a kubelet may take to notice that a container has started. Source: the PLEG."""
 
 
 class Kind(Enum):
@@ -16,6 +21,29 @@ class Kind(Enum):
     STARTUP = "Startup"
     READINESS = "Readiness"
     LIVENESS = "Liveness"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timing:
+    """When a node probes containers, and reports them ready."""
+
+    ticked: frozenset[Kind]
+    """The probes that run at a kubelet's ticks. The others begin as soon as they may."""
+    checks_startup: bool
+    """Whether a container without probes is ready only once it has not exited at once."""
+
+
+KUBELET_TIMING: Final = Timing(ticked=frozenset(Kind), checks_startup=False)
+DEFAULT_TIMING: Final = Timing(ticked=frozenset({Kind.STARTUP, Kind.LIVENESS}), checks_startup=True)
+"""Differs: readiness comes sooner. Probes that can kill a container come no sooner."""
+SIMULATED_TIMING: Final = Timing(ticked=frozenset(), checks_startup=True)
+"""For simulated containers, which an early probe cannot kill."""
+
+
+def first_tick_s(origin_s: float, period_s: float, *, earliest_s: float) -> float:
+    """Return the first of the times `origin_s`, `origin_s + period_s`, ... from `earliest_s` on."""
+    periods = math.ceil((earliest_s - origin_s) / period_s)
+    return origin_s + max(0, periods) * period_s
 
 
 @dataclass(frozen=True, slots=True)

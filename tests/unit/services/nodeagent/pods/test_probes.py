@@ -10,6 +10,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase
+from pybernetes.services.nodeagent.core.pods.probes import KUBELET_TIMING, SIMULATED_TIMING
 from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods.prober import NoProber
 from pybernetes.services.nodeagent.pods.probes import PodProbes
@@ -36,6 +37,16 @@ async def test_a_container_whose_reported_process_is_gone_is_not_ready(tmp_path,
     assert health[name].ready == is_ready
 
 
+async def test_on_a_strict_node_a_running_container_without_probes_is_ready_at_once(tmp_path):
+    config = one_node.config(tmp_path, "127.99", "fake")
+    runtime = await create_runtime(config, SystemClock())
+    pod = msgspec.convert(pod_tree(containers=[{"name": "main", "image": "app"}]), Pod)
+    run = ContainerRun("main", 0, "id", "", "", Phase.RUNNING, datetime.now(UTC), pid=os.getpid())
+    prober = NoProber(runtime, timing=KUBELET_TIMING)
+    probes = PodProbes(prober, one_node.actions(config, runtime).recorder, lambda: None)
+    assert probes.follow(pod, Observed(None, {"main": (run,)}), run.started_at)["main"].ready
+
+
 async def probes_of_an_old_run(tmp_path, main, **more):
     """Return the health of a container that started an hour ago, once its probes have run."""
     config = one_node.config(tmp_path, "127.99", "fake")
@@ -45,7 +56,8 @@ async def probes_of_an_old_run(tmp_path, main, **more):
     run = ContainerRun("main", 0, "id", "", "", Phase.RUNNING, now - timedelta(hours=1))
     observed = Observed(None, {"main": (run,)})
     changed = asyncio.Event()
-    probes = PodProbes(NoProber(runtime), one_node.actions(config, runtime).recorder, changed.set)
+    prober = NoProber(runtime, timing=SIMULATED_TIMING)
+    probes = PodProbes(prober, one_node.actions(config, runtime).recorder, changed.set)
     async with asyncio.TaskGroup() as probes.tasks, asyncio.timeout(5):
         probes.follow(pod, observed, now, **more)
         await changed.wait()

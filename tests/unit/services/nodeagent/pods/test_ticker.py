@@ -1,0 +1,122 @@
+"""The times at which a pod's containers are probed, in virtual time."""
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.ids import SystemIds
+from pybernetes.component.rpc.channel import dial
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase
+from pybernetes.services.nodeagent.core.pods.probes import DEFAULT_TIMING, KUBELET_TIMING
+from pybernetes.services.nodeagent.pods.prober import Prober
+from pybernetes.services.nodeagent.pods.probes import PodProbes
+from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
+from tests.support.builders import pod_tree
+from tests.support.loop import simulate
+from tests.support.one_node import UNUSED_APISERVER
+
+START = datetime(2030, 1, 1, tzinfo=UTC)
+BOTH_TIMINGS = pytest.mark.parametrize("timing", [DEFAULT_TIMING, KUBELET_TIMING])
+
+
+class Application(Prober):
+    """A container that notes when each command is run, and passes while `is_well(time)`."""
+
+    def __init__(self, timing, is_well):
+        super().__init__(FakeRuntime(Config(), SystemClock()), timing=timing)
+        self.times = {}
+        self.is_well = is_well
+
+    async def run(self, uid, name, command):
+        now_s = asyncio.get_running_loop().time()
+        self.times.setdefault(command[0], []).append(round(now_s, 3))
+        return self.is_well(now_s), ""
+
+
+def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, **probes):
+    """Return the times of each probe of a container whose runs start at the times `starts`."""
+    fields = {f"{kind}Probe": {"exec": {"command": [kind]}, **probes[kind]} for kind in probes}
+    pod = msgspec.convert(pod_tree(containers=[{"name": "main", "image": "app", **fields}]), Pod)
+    application = Application(timing, is_well)
+
+    async def main(_rng):
+        loop = asyncio.get_running_loop()
+
+        def sync():
+            attempt = sum(start_s <= loop.time() for start_s in starts) - 1
+            started_at = START + timedelta(seconds=starts[attempt])
+            run = ContainerRun("main", attempt, str(attempt), "", "", Phase.RUNNING, started_at)
+            now = START + timedelta(seconds=loop.time())
+            pod_probes.follow(pod, Observed(None, {"main": (run,)}), now)
+
+        client = ObjectsClient(dial(UNUSED_APISERVER, None), field_manager="test")
+        recorder = EventRecorder(client, component="test", clock=SystemClock(), ids=SystemIds())
+        pod_probes = PodProbes(application, recorder, lambda: loop.call_soon(sync))
+        async with asyncio.TaskGroup() as pod_probes.tasks:
+            for start_s in starts:
+                loop.call_at(start_s, sync)
+            await asyncio.sleep(for_s)
+            pod_probes.stop()
+
+    simulate(main, seed=0)
+    return application.times
+
+
+@BOTH_TIMINGS
+@pytest.mark.parametrize(
+    ("delay_s", "period_s", "expected"),
+    [(0, 30, [30, 60]), (3, 30, [30, 60]), (30, 30, [60]), (45, 10, [50, 60]), (62, 1, [63, 64])],
+)
+def test_a_liveness_probe_skips_the_ticks_within_its_delay(timing, delay_s, period_s, expected):
+    probe = {"initialDelaySeconds": delay_s, "periodSeconds": period_s}
+    assert probe_times(timing, liveness=probe, for_s=64.5) == {"liveness": expected}
+
+
+@BOTH_TIMINGS
+def test_a_liveness_probe_waits_for_its_first_tick_after_the_startup_probe(timing):
+    times = probe_times(
+        timing,
+        is_well=lambda now_s: now_s > 15,
+        startup={"periodSeconds": 11, "failureThreshold": 9},
+        liveness={"periodSeconds": 20},
+    )
+    assert times == {"startup": [11, 22], "liveness": [40, 60]}
+
+
+@BOTH_TIMINGS
+def test_the_ticks_go_on_across_a_restart(timing):
+    probe = {"initialDelaySeconds": 5, "periodSeconds": 20}
+    assert probe_times(timing, starts=(0, 27, 57), for_s=85, liveness=probe) == {
+        "liveness": [20, 40, 80]
+    }
+
+
+def test_by_default_a_readiness_probe_begins_when_its_delay_ends():
+    probe = {"initialDelaySeconds": 10, "periodSeconds": 30}
+    assert probe_times(DEFAULT_TIMING, readiness=probe) == {"readiness": [10, 40]}
+
+
+@pytest.mark.parametrize(
+    ("delay_s", "is_well", "expected"),
+    [
+        (0, lambda _: False, [1, 2, 32, 62]),
+        (10, lambda _: True, [32, 62]),
+        (0, lambda now_s: now_s < 20, [1, 2, 32, 32, 62]),  # becoming unready causes a sync
+    ],
+)
+def test_a_strict_node_also_probes_readiness_when_it_syncs_the_pod(delay_s, is_well, expected):
+    probe = {"initialDelaySeconds": delay_s, "periodSeconds": 30}
+    times = probe_times(KUBELET_TIMING, is_well=is_well, readiness=probe)["readiness"]
+    assert times == expected
+
+
+def test_a_strict_node_probes_readiness_as_soon_as_the_startup_probe_has_passed():
+    times = probe_times(KUBELET_TIMING, startup={}, readiness={"periodSeconds": 60})
+    assert (times["startup"], times["readiness"][0]) == ([10], 10)
