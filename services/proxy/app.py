@@ -53,6 +53,7 @@ from .config import (
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
+from .core.records import KUBEADM_TTL_S, TTL_S
 from .core.service_routes import Networks
 from .core.zone import Zone
 from .dns.server import configure_dns
@@ -193,7 +194,8 @@ def _create_routing(
     rng = random.SystemRandom()
     listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, rng, on_bind_error, port_rules)
     resources.callback(listeners.stop)
-    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
+    dns_ttl_s = KUBEADM_TTL_S if config.strict else TTL_S
+    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
     follower = Follower(
         proxy.informers,
         # No Service may take the reserved addresses, such as those of DNS and the API server.

@@ -18,7 +18,9 @@ from pybernetes.rules import cluster_ips
 from . import wire
 
 TTL_S = 5
-"""The record TTL, as in CoreDNS. It bounds how long a client may keep using a deleted pod."""
+"""CoreDNS' default record TTL. It bounds how long a client may keep using a deleted pod."""
+KUBEADM_TTL_S = 30
+"""The TTL that kubeadm, and so kind, configures. It turns CoreDNS' own cache off for the zone."""
 
 TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 
@@ -44,11 +46,11 @@ class _Target(NamedTuple):
 
 
 def names_of(
-    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
+    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str, ttl_s: int
 ) -> dict[bytes, RecordSets]:
     """Return the records of the Service's name, `fqdn`, and of all names below it."""
     if service.spec.type == "ExternalName":
-        return _cname_records(service.spec.external_name, fqdn)
+        return _cname_records(service.spec.external_name, fqdn, ttl_s)
     targets: dict[str, list[_Target]] = {}
     for name, target in _targets(service, slices, fqdn):
         targets.setdefault(name, []).append(target)
@@ -56,9 +58,9 @@ def names_of(
     for name, name_targets in targets.items():
         try:
             encoded = wire.encode_name(name)
-            record_sets = address_records(target.address for target in name_targets)
+            record_sets = address_records((target.address for target in name_targets), ttl_s)
             if with_port := [target for target in name_targets if target.port]:
-                record_sets[wire.SRV] = _srv_answer(with_port)
+                record_sets[wire.SRV] = _srv_answer(with_port, ttl_s)
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
             continue
         records_by_name[encoded] = record_sets
@@ -79,11 +81,11 @@ def pointers_of(
             yield address, host
 
 
-def address_records(addresses: Iterable[bytes]) -> RecordSets:
+def address_records(addresses: Iterable[bytes], ttl_s: int = TTL_S) -> RecordSets:
     """Return A and AAAA records."""
     by_type: dict[int, list[bytes]] = {}
     for address in sorted(set(addresses)):
-        by_type.setdefault(_type_of(address), []).append(_address_record(address))
+        by_type.setdefault(_type_of(address), []).append(_address_record(address, ttl_s))
     return {rtype: Answer(tuple(records)) for rtype, records in by_type.items()}
 
 
@@ -100,9 +102,9 @@ def _cluster_ip(service: Service) -> bytes:
     return packed(cluster_ips.preferred(service.spec.cluster_ip, service.spec.cluster_ips))
 
 
-def _cname_records(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
+def _cname_records(external_name: str, fqdn: str, ttl_s: int) -> dict[bytes, RecordSets]:
     try:
-        cname = wire.record(wire.CNAME, TTL_S, wire.encode_name(external_name))
+        cname = wire.record(wire.CNAME, ttl_s, wire.encode_name(external_name))
         return {wire.encode_name(fqdn): {wire.CNAME: Answer((cname,))}}
     except ValueError:  # the API accepts labels that are too long for DNS
         return {}
@@ -155,7 +157,7 @@ def _published_endpoints(
                         yield endpoint_slice, f"{label}.{fqdn}", address
 
 
-def _srv_answer(targets: list[_Target]) -> Answer:
+def _srv_answer(targets: list[_Target], ttl_s: int) -> Answer:
     """Return SRV records, with the targets' addresses as additional records."""
     wire_names = {
         host: wire.encode_name(host) for host in dict.fromkeys(target.host for target in targets)
@@ -164,15 +166,17 @@ def _srv_answer(targets: list[_Target]) -> Answer:
     weight = max(1, 100 // len(hosts_and_ports))  # each target gets an equal percentage
     priority = 0
     records = (
-        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", priority, weight, port) + wire_names[host])
+        wire.record(wire.SRV, ttl_s, struct.pack(">HHH", priority, weight, port) + wire_names[host])
         for host, port in hosts_and_ports
     )
-    additional = (wire_names[target.host] + _address_record(target.address) for target in targets)
+    additional = (
+        wire_names[target.host] + _address_record(target.address, ttl_s) for target in targets
+    )
     return Answer(tuple(records), tuple(dict.fromkeys(additional)))
 
 
-def _address_record(address: bytes) -> bytes:
-    return wire.record(_type_of(address), TTL_S, address)
+def _address_record(address: bytes, ttl_s: int) -> bytes:
+    return wire.record(_type_of(address), ttl_s, address)
 
 
 def _type_of(address: bytes) -> int:

@@ -27,8 +27,8 @@ from .records import TTL_S, Answer, RecordSets, address_records, names_of, packe
 
 SCHEMA_VERSION = b"1.1.0"
 """The version of Kubernetes' DNS specification, served as the TXT record of `dns-version`."""
-SOA_TIMERS_S = (7200, 1800, 86_400, TTL_S)
-"""The SOA record's refresh, retry and expire times, and the TTL of negative responses."""
+SOA_TIMERS_S = (7200, 1800, 86_400)
+"""The SOA record's refresh, retry and expire times."""
 IPV6_NIBBLES = 32
 HOST_WIRE_NAMES = tuple(map(wire.encode_name, HOST_NAMES))
 """The names at which pods reach their machine, such as host.docker.internal."""
@@ -58,7 +58,7 @@ class Target(NamedTuple):
 class Zone:
     """The records of cluster DNS."""
 
-    def __init__(self, domain: str, server_address: str) -> None:
+    def __init__(self, domain: str, server_address: str, ttl_s: int = TTL_S) -> None:
         """Create a zone such as `cluster.local`, whose NS record leads to `server_address`."""
         self.serial = 0
         """The zone's serial number, incremented per update; 0 until the Services are loaded."""
@@ -71,6 +71,7 @@ class Zone:
         """
         self.target_of: Callable[[bytes], Target] | None = None
         """Applies users' rules, if there are any. Raises ValueError."""
+        self._ttl_s = ttl_s
         self._domain = domain.rstrip(".")
         self._apex = wire.encode_name(domain)
         self._apex_labels = wire.labels_of(self._apex)
@@ -89,16 +90,16 @@ class Zone:
 
     def _build_static_records(self, server_address: str) -> dict[bytes, RecordSets]:
         """Return the names that exist without any Service, with their records."""
-        glue = address_records([packed(server_address)])  # accompanies the NS record
+        glue = address_records([packed(server_address)], self._ttl_s)  # accompanies the NS record
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION  # TXT data starts with its length
-        ns_record = wire.record(wire.NS, TTL_S, self._name_server)
+        ns_record = wire.record(wire.NS, self._ttl_s, self._name_server)
         return {
             self._apex: {
                 wire.NS: Answer((ns_record,), (self._name_server + glue[wire.A].records[0],))
             },
             self._name_server: glue,
             self._name_in_zone("dns-version"): {
-                wire.TXT: Answer((wire.record(wire.TXT, TTL_S, version),))
+                wire.TXT: Answer((wire.record(wire.TXT, self._ttl_s, version),))
             },
             **{self._name_in_zone(label): {} for label in ("dns", "svc", "pod")},
         }
@@ -113,9 +114,10 @@ class Zone:
                 self._add(key, (service, slices))
         self.responses.clear()
         self.serial += 1
-        numbers = struct.pack(">5I", self.serial & 0xFFFF_FFFF, *SOA_TIMERS_S)
+        # The last number is the TTL of negative responses.
+        numbers = struct.pack(">5I", self.serial & 0xFFFF_FFFF, *SOA_TIMERS_S, self._ttl_s)
         soa = wire.record(
-            wire.SOA, TTL_S, self._name_server + self._name_in_zone("hostmaster") + numbers
+            wire.SOA, self._ttl_s, self._name_server + self._name_in_zone("hostmaster") + numbers
         )
         self._static_records[self._apex][wire.SOA] = Answer((soa,))
         self.soa = self._apex + soa
@@ -156,13 +158,13 @@ class Zone:
                 return {}
             case [dashed, _, "pod"]:  # such as 10-244-0-5.default.pod
                 address = packed(dashed.replace("-", ".")) or packed(dashed.replace("-", ":"))
-                return address_records([address]) if address else Missing.NO_NAME
+                return address_records([address], self._ttl_s) if address else Missing.NO_NAME
         return self._static_records.get(name, Missing.NO_NAME)
 
     def _service_records(self, key: Key) -> dict[bytes, RecordSets]:
         """Return the names of a Service with their records, and build them on first use."""
         if key not in self._built_records and key in self._sources:
-            self._built_records[key] = names_of(*self._sources[key], self._fqdn(key))
+            self._built_records[key] = names_of(*self._sources[key], self._fqdn(key), self._ttl_s)
         return self._built_records.get(key, {})
 
     def _reverse_lookup(self, labels: list[str]) -> RecordSets | Missing:
@@ -173,7 +175,7 @@ class Zone:
         is_cluster_ip_by_name = self._names_by_address.get(_address_in(labels), {})
         services = [name for name, is_cluster_ip in is_cluster_ip_by_name.items() if is_cluster_ip]
         hosts = services or sorted(is_cluster_ip_by_name)
-        records = tuple(wire.record(wire.PTR, TTL_S, name) for name in _wire_names(hosts))
+        records = tuple(wire.record(wire.PTR, self._ttl_s, name) for name in _wire_names(hosts))
         return {wire.PTR: Answer(records)} if records else Missing.OUTSIDE
 
     def _add(self, key: Key, source: Source) -> None:

@@ -469,3 +469,18 @@ def test_a_dual_stack_service_has_only_its_routed_address() -> None:
     dns_zone = zone(service("db", clusterIP="fd00::1", clusterIPs=["fd00::1", "10.96.0.20"]))
     assert answers(dns_zone, "db.shop.svc.cluster.local") == ["10.96.0.20"]
     assert negative_rcode(dns_zone, "db.shop.svc.cluster.local", "AAAA") == "NOERROR"
+
+
+def test_every_record_of_a_zone_has_its_ttl_and_so_has_a_missing_name() -> None:
+    dns_zone = Zone("cluster.local", "10.96.0.10", ttl_s=30)
+    put(dns_zone, service("web"), headless("db"), endpoint_slice("db", ("10.244.1.5", "a", True)))
+    responses = [
+        query(dns_zone, "web.shop.svc.cluster.local"),
+        query(dns_zone, "db.shop.svc.cluster.local", "SRV"),
+        query(dns_zone, "5.1.244.10.in-addr.arpa", "PTR"),
+        query(dns_zone, "10-244-1-5.shop.pod.cluster.local"),
+    ]
+    for response in responses:
+        assert {record.ttl for record in (*response.rr, *response.ar)} == {30}
+    (soa,) = query(dns_zone, "missing.shop.svc.cluster.local").auth
+    assert (soa.ttl, soa.rdata.times[-1]) == (30, 30)
