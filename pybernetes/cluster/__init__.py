@@ -6,7 +6,7 @@ those three modules first. The procedures that use this package are in `pybernet
 What a cluster is:
     spec, validation                  the content of cluster.json, and its rules
     settings, setting_types           the flags of `up` that the spec remembers
-    plan                              the processes, with their flags and addresses
+    plan, node_timeouts               the processes, with their flags and addresses
     networks, ports                   choose free CIDRs and ports
     pki, kubeconfig                   CAs, certificates and kubeconfigs
 

@@ -10,6 +10,7 @@ A "plan" (`Process`) describes one service as it would run in its own process: i
 
 import asyncio
 import importlib
+import os
 import shutil
 import socket
 from collections.abc import (
@@ -38,7 +39,7 @@ from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
 from pybernetes.logs import write_to
 from pybernetes.primitives.dataclass import dataclass
 
-from . import data_dirs, networks, platforms, ports, preflight
+from . import data_dirs, networks, node_timeouts, platforms, ports, preflight
 from .children import STOP_ORDER
 from .errors import with_log_path
 from .kubeconfig import render
@@ -205,6 +206,8 @@ class _Service:
 
     plan: Process
     log: Path
+    variables: Mapping[str, str]
+    """The environment variables that set its flags."""
     context: Context = field(default_factory=Context)
     ready: asyncio.Event = field(default_factory=asyncio.Event)
     stop_requested: asyncio.Event = field(default_factory=asyncio.Event)
@@ -227,7 +230,7 @@ class _Service:
         flags = [*self.plan.flags]
         if self.plan.name in FAST_FLAGS:
             flags.append(FAST_FLAGS[self.plan.name])
-        return configuration.parse(config_class, self.plan.program, flags, {})
+        return configuration.parse(config_class, self.plan.program, flags, self.variables)
 
     async def run(self, config_class: Any, start: Any, crashes: _Crashes) -> None:
         """Run the service until it is stopped or crashes.
@@ -302,7 +305,7 @@ class _Services:
             program = importlib.import_module(MODULES[plan.program])
             config_class = program.Config
             start = program.start
-        service = _Service(plan, self._spec.logs / f"{plan.name}.log")
+        service = _Service(plan, self._spec.logs / f"{plan.name}.log", _variables(self._spec))
         self._by_name[plan.name] = service
         service.context.run(service.prepare_context, sockets)
         service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller
@@ -328,6 +331,12 @@ class _Services:
             await _stop_and_wait(
                 [service for service in self if service.plan.name.startswith(prefixes)]
             )
+
+
+def _variables(spec: ClusterSpec) -> dict[str, str]:
+    """Return the only variables that apply here: those that shorten a strict cluster's timeouts."""
+    names = node_timeouts.VARIABLES if spec.strict else ()
+    return {name: os.environ[name] for name in names if name in os.environ}
 
 
 async def _stop_and_wait(group: list[_Service]) -> None:

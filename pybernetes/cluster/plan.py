@@ -18,13 +18,11 @@ from pybernetes.contracts import metrics_targets
 from pybernetes.contracts.metrics_targets import Target
 from pybernetes.primitives.dataclass import dataclass
 
+from . import node_timeouts
 from .setting_types import Service
 from .settings import LOOPBACK, SETTINGS, flag_of, non_default_values
 from .spec import ClusterSpec
 
-NODE_MONITOR_GRACE_S = 8
-"""A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
-HEARTBEAT_S = 2
 STORE_CA_DIRECTORY = "etcd"
 """The store has its own CA. Its certificates grant full write access, so node agents have none."""
 
@@ -76,8 +74,6 @@ MACHINE_USER = "pybernetes:machine"
 # The names of two client certificates for the store.
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
-TOLERATION_S = 5
-"""How long pods with a controller stay on a NotReady node. Others get Kubernetes' 300 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,8 +163,7 @@ def _control_plane(spec: ClusterSpec) -> list[Process]:
     controller = _client_process(
         spec,
         "controller",
-        *_if_single_machine(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
-        *_if_single_machine(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        *node_timeouts.controller_flags(spec),
         f"--cluster-ca={spec.pki / 'ca.crt'}",
         f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
         f"--cluster-signing-key={spec.pki / 'ca.key'}",
@@ -204,14 +199,6 @@ def _proxy(spec: ClusterSpec) -> Process:
         f"--cluster-domain={spec.cluster_domain}",
         *_flags_from_settings(spec, Service.PROXY),
     )
-
-
-def _if_single_machine(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
-    """Return `flag`, which shortens a timeout, only for a single-machine cluster.
-
-    Multi-machine clusters keep Kubernetes' longer defaults.
-    """
-    return () if spec.machine else spec.unless_patched(flag)
 
 
 def _apiserver_flag_value(spec: ClusterSpec) -> str:
@@ -421,7 +408,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
         *_only_if(spec.machine, "--endpoint-reconciler-type=lease"),
-        *_if_single_machine(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        *node_timeouts.apiserver_flags(spec),
         f"--component-endpoints={','.join(components)}",
         _metrics_targets_flag(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
@@ -474,7 +461,7 @@ def node_process(spec: ClusterSpec, number: int) -> Process:
         f"--cluster-domain={spec.cluster_domain}",
         f"--apiserver={_apiserver_flag_value(spec)}",
         f"--listen={listen}",
-        *_if_single_machine(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+        *node_timeouts.node_agent_flags(spec),
         *_flags_from_settings(spec, Service.NODE_AGENT),
         *_only_if(spec.api_address != LOOPBACK, f"--external-ip={spec.api_address}"),
         *metrics_flags,

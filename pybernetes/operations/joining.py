@@ -18,8 +18,8 @@ from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import kubeconfig
+from pybernetes.cluster.node_timeouts import HEARTBEAT_S
 from pybernetes.cluster.pki import certificates
-from pybernetes.cluster.plan import HEARTBEAT_S
 from pybernetes.cluster.settings import SETTINGS, flag_of, non_default_values
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock

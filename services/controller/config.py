@@ -31,6 +31,10 @@ ALIASES = {
 }
 """The older names that kube-controller-manager still accepts."""
 
+DEFAULT_GRACE_S = 40.0
+KUBERNETES_GRACE_S = 50.0
+"""kube-controller-manager's --node-monitor-grace-period since 1.32."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config(ComponentOptions):
@@ -46,8 +50,10 @@ class Config(ComponentOptions):
         ("*",), "controllers to run: '*' enables all, 'foo' enables foo, '-foo' disables foo"
     )
     concurrent_syncs: int = option(5, "objects that each controller reconciles concurrently")
-    node_monitor_grace_s: float = option(
-        40.0, "seconds without a heartbeat before a node is marked not ready"
+    node_monitor_grace_s: float | None = option(
+        None,
+        "seconds without a heartbeat before a node is marked not ready; if unset, 40, or 50 with"
+        " --strict",
     )
     node_monitor_period_s: float = option(
         5.0,
@@ -116,7 +122,8 @@ class Config(ComponentOptions):
             "horizontal_pod_autoscaler_sync_period_s",
             "vertical_pod_autoscaler_sync_period_s",
         ):
-            if getattr(self, name) <= 0:
+            value = getattr(self, name)
+            if value is not None and value <= 0:
                 raise ValueError(f"{_flag(name)}: must be more than 0")
         for name in (
             "default_toleration_s",
@@ -128,6 +135,12 @@ class Config(ComponentOptions):
         ):
             if (getattr(self, name) or 0) < 0:
                 raise ValueError(f"{_flag(name)}: must be 0 or more")
+
+    @property
+    def heartbeat_grace_s(self) -> float:
+        """The value of --node-monitor-grace-s, or its default."""
+        default_s = KUBERNETES_GRACE_S if self.strict else DEFAULT_GRACE_S
+        return self.node_monitor_grace_s or default_s
 
     def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.

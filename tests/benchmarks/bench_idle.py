@@ -24,7 +24,7 @@ from bench_apiserver import cpu_s
 from control_plane import ControlPlane
 
 from pybernetes.cluster import run_dir
-from pybernetes.cluster.plan import HEARTBEAT_S
+from pybernetes.cluster.node_timeouts import HEARTBEAT_S
 from pybernetes.machinery import timestamps
 from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter

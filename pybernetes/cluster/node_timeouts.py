@@ -1,0 +1,40 @@
+"""How soon a cluster notices a dead node and moves its pods, as flags of the services. Pure.
+
+The nodes of a single machine are local processes, so their timeouts are short. A multi-machine
+cluster and a strict one get no flags. They keep the services' defaults, which are Kubernetes', and
+which environment variables can change.
+"""
+
+from .spec import ClusterSpec
+
+NODE_MONITOR_GRACE_S = 8
+"""A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
+HEARTBEAT_S = 2
+TOLERATION_S = 5
+"""How long pods with a controller stay on a NotReady node. Others get Kubernetes' 300 s."""
+
+VARIABLES = (
+    "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S",
+    "PYBERNETES_APISERVER_DEFAULT_TOLERATION_S",
+)
+"""The environment variables with which a test shortens the timeouts of a strict cluster."""
+
+
+def controller_flags(spec: ClusterSpec) -> tuple[str, ...]:
+    return (
+        *_unless_kubernetes_default(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
+        *_unless_kubernetes_default(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+    )
+
+
+def apiserver_flags(spec: ClusterSpec) -> tuple[str, ...]:
+    return _unless_kubernetes_default(spec, f"--controlled-pod-toleration-s={TOLERATION_S}")
+
+
+def node_agent_flags(spec: ClusterSpec) -> tuple[str, ...]:
+    # A strict cluster keeps the frequent heartbeat, so that a shortened grace period works.
+    return () if spec.machine else spec.unless_patched(f"--heartbeat-s={HEARTBEAT_S}")
+
+
+def _unless_kubernetes_default(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
+    return () if spec.machine or spec.strict else spec.unless_patched(flag)

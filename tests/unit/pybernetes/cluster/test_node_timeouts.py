@@ -1,0 +1,39 @@
+from dataclasses import replace
+
+import pytest
+
+from pybernetes.cluster import launch
+from pybernetes.cluster.node_timeouts import VARIABLES
+from pybernetes.cluster.plan import listeners, processes
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.config import parse
+from pybernetes.services.apiserver.config import Config as ApiServerConfig
+from pybernetes.services.controller.config import Config as ControllerConfig
+
+
+def spec_of(tmp_path, *, strict):
+    spec = ClusterSpec(data_dir=tmp_path, strict=strict)
+    return replace(spec, ports={name: 20_000 + i for i, name in enumerate(listeners(spec))})
+
+
+def timeouts(spec, environ):
+    """Return the seconds until a node is NotReady, and until a Deployment's pod leaves it."""
+    by_name = {process.name: process for process in processes(spec)}
+    controller, apiserver = (
+        parse(config, by_name[name].program, by_name[name].flags, environ)
+        for config, name in ((ControllerConfig, "controller"), (ApiServerConfig, "apiserver"))
+    )
+    toleration_s = apiserver.controlled_pod_toleration_s or apiserver.default_toleration_s
+    return controller.heartbeat_grace_s, toleration_s
+
+
+@pytest.mark.parametrize(("strict", "expected"), [(False, (8, 5)), (True, (50, 300))])
+def test_only_a_strict_cluster_has_the_timeouts_of_kubernetes(tmp_path, strict, expected):
+    assert timeouts(spec_of(tmp_path, strict=strict), {}) == expected
+
+
+def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
+    spec = spec_of(tmp_path, strict=True)
+    environ = dict(zip(VARIABLES, ("9", "3"), strict=True))
+    assert timeouts(spec, environ) == (9, 3)
+    assert launch.overridden(spec, environ) == []
