@@ -17,11 +17,12 @@ from tests.support.api_differential import compare as api
 from tests.support.container_differential import compare as containers
 from tests.support.node_differential import compare as node
 from tests.support.requirements import CNI_PLUGINS, kube_program, remedy, unmet
+from tests.support.traffic_differential import compare as traffic
 
 from . import cluster, histories
 from .compare import Comparison, Outcome
 
-PARTS = ("api", "controllers", "node", "containers")
+PARTS = ("api", "controllers", "node", "containers", "traffic")
 CONCURRENCY = 60
 """Histories spend most of their time waiting for timers."""
 
@@ -61,6 +62,8 @@ def _what_is_missing(part: str) -> str:
     """Return what to do before a part can run; empty if it can."""
     if part == "containers":
         return remedy(unmet(*containers.REQUIREMENTS))
+    if part == "traffic":
+        return remedy(unmet(*traffic.REQUIREMENTS))
     if part == "node":
         if os.geteuid() == 0 and kube_program("kubelet") and CNI_PLUGINS.is_dir():
             return ""
@@ -79,7 +82,13 @@ def main() -> int:
     parser.add_argument("--no-shrink", action="store_true", help="print whole histories")
     parser.add_argument("--logs", type=Path, help="a new directory in which to keep the logs")
     parser.add_argument("--attempts", type=int, default=node.ATTEMPTS, help="for the node")
-    parser.add_argument("--bin", type=Path, help="for the last two: another release's bin/")
+    parser.add_argument("--bin", type=Path, help="for node and containers: another release's bin/")
+    parser.add_argument(
+        "--cluster",
+        choices=traffic.CLUSTERS,
+        default="strict",
+        help="for traffic: what to compare with the reference",
+    )
     arguments = parser.parse_args()
     if not re.fullmatch(r"\d+(-\d+)?(,\d+(-\d+)?)*", arguments.seeds):
         parser.error(f"not seeds: {arguments.seeds}")
@@ -102,6 +111,8 @@ def main() -> int:
             job = (seeds, directory / part, report, shrinks)
             if part == "node":
                 count = node.run(*job[:3], arguments.attempts, arguments.bin)
+            elif part == "traffic":
+                count = traffic.run(*job[:3], arguments.cluster)
             elif part == "containers":
                 count = containers.run(seeds, report, arguments.bin)
             else:

@@ -75,7 +75,7 @@ def local_response(
     machine: Machine, method: str, path: str, body: Any = None
 ) -> Iterator[HTTPResponse]:
     """Ask the API server on a machine's loopback, from any thread. A PATCH is a strategic merge."""
-    tls = _admin_context(machine.data_dir / "pki")
+    tls = admin_context(machine.data_dir / "pki")
     with closing(HTTPSConnection("127.0.0.1", API_PORT, context=tls)) as connection:
         machine.call(connection.connect)
         media = (
@@ -93,7 +93,8 @@ def local_request(machine: Machine, method: str, path: str, body: Any = None) ->
 
 
 @cache
-def _admin_context(pki: Path) -> ssl.SSLContext:
+def admin_context(pki: Path) -> ssl.SSLContext:
+    """Return the TLS context of the administrator whose certificate is in this directory."""
     return client_ssl_context(TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key"))
 
 
