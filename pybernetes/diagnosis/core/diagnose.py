@@ -35,6 +35,7 @@ from . import (
     autoscalers,
     deletion,
     dns,
+    forgiven_events,
     gateways,
     ingresses,
     jobs,
@@ -105,6 +106,8 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
     if not namespace:
         causes += other.check_cluster(inquiry)
     root_causes = _without_explained_fallbacks([_locate(inquiry, cause) for cause in causes])
+    for cause in forgiven_events.check_namespace(inquiry, namespace):
+        root_causes.append(_locate(inquiry, cause))
     return _merge_into_findings(
         inquiry, [located for located in root_causes if located.cause.report_after <= now]
     )
@@ -146,7 +149,10 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     for cause in causes:
         path = path_to.get(cause.examined, (ref,))
         located.append(_LocatedCause(cause, path, affected=frozenset(path)))
-    return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
+    root_causes = _without_explained_fallbacks(located)
+    root_causes += _forgiven_causes(inquiry, path_to)
+    root_causes += map(_LocatedCause, forgiven_events.check_backend(inquiry, obj))
+    return _merge_into_findings(inquiry, root_causes)
 
 
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
@@ -159,12 +165,16 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
     for cause in webhooks.check(inquiry, about=ref):
         causes.append(cause if cause.examined == ref else cause.affecting(ref))
     located = [_LocatedCause(cause) for cause in causes]
-    for dependency, path in _dependencies_of_json(inquiry, obj).items():
+    path_to = {
+        dependency: (ref, *path) for dependency, path in _dependencies_of_json(inquiry, obj).items()
+    }
+    for dependency, path in path_to.items():
         for cause in _examine(inquiry, snapshot.find(dependency)):
             if not _is_timely_termination(cause, now):
-                full_path = (ref, *path)
-                located.append(_LocatedCause(cause, full_path, affected=frozenset(full_path)))
-    return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
+                located.append(_LocatedCause(cause, path, affected=frozenset(path)))
+    root_causes = _without_explained_fallbacks(located)
+    root_causes += _forgiven_causes(inquiry, path_to)
+    return _merge_into_findings(inquiry, root_causes)
 
 
 def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> list[Finding]:
@@ -199,6 +209,12 @@ def _locate(inquiry: Inquiry, cause: Cause) -> _LocatedCause:
         return _LocatedCause(cause)
     path, affected = paths.dependents_of(inquiry, cause.examined)
     return _LocatedCause(cause, path, affected)
+
+
+def _forgiven_causes(inquiry: Inquiry, path_to: Mapping[Ref, Path]) -> Iterator[_LocatedCause]:
+    for ref, path in path_to.items():
+        for cause in forgiven_events.check(inquiry, ref):
+            yield _LocatedCause(cause, path, affected=frozenset(path))
 
 
 def _is_timely_termination(cause: Cause, now: datetime) -> bool:

@@ -13,6 +13,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import Event
+from pybernetes.contracts import forgiven
 
 from . import steps
 from .findings import WARNING, Ref
@@ -51,6 +52,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         "ScaleDownFailed",
         "TracerLimit",
         "ImageArchitectureMismatch",
+        *forgiven.REASONS,
     }
 )
 _HARMLESS_REASONS: Final = (
