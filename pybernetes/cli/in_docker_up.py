@@ -109,7 +109,8 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     overrides = given_fields(arguments)
     saved = data_dirs.mirrored(directory)
     # Validate before the slow image build. A dual-stack --service-cidr is split into two fields.
-    validate(replace(saved or ClusterSpec(directory), **with_split_ranges(overrides)))
+    fields = with_split_ranges(overrides | FIXED_SETTINGS)
+    validate(replace(saved or ClusterSpec(directory), **fields))
     engine.require()  # fails unless Docker is usable
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(

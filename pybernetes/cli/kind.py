@@ -314,8 +314,8 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
     from pybernetes.operations.kind import containerd
 
     notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
-    if spec.has_rootless_network and (note := startup.rootless_note(spec)):
-        notes.append(note)
+    if spec.has_rootless_network or spec.strict:
+        notes += startup.pod_notes(spec)
     notes += containerd.runtime_warnings(spec)
     for note in notes:
         _warn(arguments, pasting.with_program(hints.for_cluster(note, spec.data_dir)))

@@ -26,6 +26,7 @@ def _list(arguments: argparse.Namespace) -> int:
             "simulated_nodes": cluster.spec.simulated_nodes if cluster.spec else None,
             "api": _api_of(cluster.spec),
             "data_dir": str(cluster.directory),
+            "strict": bool(cluster.spec and cluster.spec.strict),
         }
         for cluster in data_dirs.find()
     ]
@@ -36,9 +37,10 @@ def _list(arguments: argparse.Namespace) -> int:
     for row in rows:
         # For example, "2+100" means 2 real nodes and 100 simulated ones.
         nodes = "+".join(str(count) for count in (row["nodes"], row["simulated_nodes"]) if count)
-        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
+        strict = "yes" if row["strict"] else "no"
+        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"], strict)
         lines.append([str(cell or "-") for cell in cells])
-    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
+    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY", "STRICT"), lines), sep="\n")
     return 0
 
 

@@ -65,6 +65,7 @@ def _status(arguments: argparse.Namespace) -> int:
             "rotation": phases.summary(key_rotation),
             "kubernetes_version": spec.kubernetes_version,
             "feature_gates": spec.feature_gates,
+            "strict": spec.strict,
             **machine_listing,
             **verbose_reports,
         }
@@ -75,6 +76,7 @@ def _status(arguments: argparse.Namespace) -> int:
     if rotation_line := phases.describe(key_rotation):
         lines.append(rotation_line)
     lines.append(f"Kubernetes:   {spec.kubernetes_version}{gates}")
+    lines.append(f"Strict:       {'yes' if spec.strict else 'no'}")
     if not spec.worker:
         lines += history.format_history(spec, backups)
     lines += status.format_grpc(grpc_access).splitlines()

@@ -32,7 +32,7 @@ def add_command(commands: Commands) -> None:
     )
     parser.usage = "%(prog)s [FLAGS]"
     parser.examples = (
-        "pybernetes up --full",
+        "pybernetes up --strict",
         "pybernetes up --name test --nodes 3 --kubernetes-version 1.34",
     )
     _add_common_flags(parser.add_argument)
@@ -136,12 +136,11 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
 def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
     """Return the values that the flags set, with --full spelled out. Raises ClusterError."""
     values = given_values(arguments, SETTINGS)
-    if arguments.full or arguments.strict:
-        flag = "--strict" if arguments.strict else "--full"
+    if arguments.full:
         for name, implied in FULL.items():
             value = values.setdefault(name, implied)
             if value != implied:
-                raise ClusterError(f"{flag} cannot be combined with {flag_of(name)} {value}")
+                raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
     return with_split_ranges(values)  # a dual-stack --service-cidr becomes two fields
 
 

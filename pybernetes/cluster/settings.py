@@ -28,7 +28,7 @@ ISOLATED = "isolated"
 ROOTLESS_NETWORKS = (HOST, ISOLATED)
 
 FULL: Mapping[str, Any] = {"rootless_network": ISOLATED, "images": "always"}
-"""The settings that --full is short for."""
+"""The settings that --full is short for. --strict implies them too, unless pods are fake."""
 
 # The names of settings that are checked or applied together.
 BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")

@@ -8,7 +8,7 @@ import hashlib
 import ipaddress
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .errors import ClusterError as ClusterError
 from .setting_types import Changes
-from .settings import ISOLATED, LOOPBACK, SETTINGS, ClusterSettings, flag_of
+from .settings import FULL, ISOLATED, LOOPBACK, SETTINGS, ClusterSettings, flag_of
 
 FORMAT = 1
 """Version of cluster.json."""
@@ -136,6 +136,11 @@ class ClusterSpec(ClusterSettings):
     def has_rootless_network(self) -> bool:
         """Whether a rootless cluster requests its own user and network namespaces."""
         return not self.privileged and self.rootless_network == ISOLATED
+
+    @property
+    def implies_full(self) -> bool:
+        """Whether --strict requires the settings of --full, which mean nothing for fake pods."""
+        return self.strict and self.runtime != "fake"
 
     @property
     def is_rootless_full(self) -> bool:
@@ -420,10 +425,22 @@ def reconcile(
     if "kubernetes_version" in explicit_fields:
         desired = replace(desired, kubernetes_version=_next_version(saved, desired))
     if saved is None:
-        return desired
+        return with_implied(desired, explicit_fields)
     _refuse_impossible_changes(saved, desired, explicit_fields)
     names = explicit_fields & {*SETTINGS, "machine"}
-    return replace(saved, **{name: getattr(desired, name) for name in names})
+    changed = replace(saved, **{name: getattr(desired, name) for name in names})
+    return with_implied(changed, explicit_fields)
+
+
+def with_implied(spec: ClusterSpec, explicit_fields: Collection[str]) -> ClusterSpec:
+    """Return a strict spec with the settings of --full, and any other spec unchanged.
+
+    The `explicit_fields` keep their values, so that `validate` can refuse a contradiction.
+    """
+    if not spec.implies_full:
+        return spec
+    implied = {name: value for name, value in FULL.items() if name not in explicit_fields}
+    return replace(spec, **implied)
 
 
 def _refuse_impossible_changes(

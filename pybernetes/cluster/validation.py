@@ -54,6 +54,7 @@ def validate(spec: ClusterSpec) -> None:
     _validate_tls_sans(spec)
     _validate_cloud_provider(spec)
     _validate_machine(spec)
+    _validate_strict(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
 
@@ -238,6 +239,24 @@ def _validate_machine(spec: ClusterSpec) -> None:
     ):
         if is_wrong:
             raise ClusterError(f"a multi-machine cluster {text}")
+
+
+def _validate_strict(spec: ClusterSpec) -> None:
+    if not spec.implies_full:
+        return
+    is_rootless = not spec.privileged
+    if spec.images != "always":
+        conflict = f"--images {spec.images}"
+    elif is_rootless and spec.rootless_network != ISOLATED:
+        conflict = f"--rootless-network {spec.rootless_network}"
+    elif is_rootless and spec.runtime not in ("auto", "process"):
+        conflict = f"--runtime {spec.runtime} without root"
+    else:
+        return
+    raise ClusterError(
+        f"{conflict} is not possible in a strict cluster, whose pods have their own images and"
+        " networks; --no-strict makes a cluster an ordinary one"
+    )
 
 
 def _is_ip(text: str) -> bool:

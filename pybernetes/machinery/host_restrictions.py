@@ -23,7 +23,7 @@ WITHOUT_PRIVILEGES: Final = (
 )
 THEN_RESTART: Final = " && echo Now restart the cluster"
 """Ends a fix that is shown in an event, where the name of the cluster to restart is unknown."""
-_USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
+USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
 """The fix that starts a second cluster as root, because a rootless one cannot be converted."""
 _PERSIST: Final = " | sudo tee -a /etc/sysctl.d/60-pybernetes.conf"
 """The suffix that makes a `sysctl` command permanent.
@@ -42,6 +42,10 @@ class Restriction(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.cause}. Fix: {self.fix}"
+
+    def with_effect(self, effect: str) -> "Restriction":
+        """Return the restriction with a clause before its cause that says what does not work."""
+        return self._replace(cause=f"{effect}, because {self.cause}")
 
 
 # Namespaces.
@@ -72,7 +76,7 @@ SANDBOX: Final = Restriction(
     "run it outside the sandbox",
 )
 NAMESPACES_DENIED: Final = Restriction(
-    "the kernel or a security policy forbids user namespaces", _USE_ROOT
+    "the kernel or a security policy forbids user namespaces", USE_ROOT
 )
 NAMESPACES: Final = (
     APPARMOR,
@@ -106,7 +110,7 @@ NO_CONTROLLERS: Final = Restriction(
     "the cpu or memory cgroup controller is not available",
     "boot with cgroup_enable=memory; in a container, have its engine delegate both controllers",
 )
-NO_DELEGATION: Final = Restriction("rootless limits need systemd with cgroup v2", _USE_ROOT)
+NO_DELEGATION: Final = Restriction("rootless limits need systemd with cgroup v2", USE_ROOT)
 NO_USER_MANAGER: Final = Restriction(
     "rootless limits need a login session or lingering", 'sudo loginctl enable-linger "$USER"'
 )
@@ -125,10 +129,10 @@ NO_SCOPE: Final = Restriction("this node was started without cgroups", RESTART)
 
 # What a rootless node refuses, by the field that requests it.
 NEEDS_ROOT: Final = {
-    "hostPID": Restriction("only root may mount the host's /proc", _USE_ROOT),
-    "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", _USE_ROOT),
+    "hostPID": Restriction("only root may mount the host's /proc", USE_ROOT),
+    "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", USE_ROOT),
     "privileged": Restriction("this cluster was not started with --full", USE_FULL),
-    "mountPropagation: Bidirectional": Restriction("only root may mount on the host", _USE_ROOT),
+    "mountPropagation: Bidirectional": Restriction("only root may mount on the host", USE_ROOT),
 }
 
 _WAITING: Final = re.compile(

@@ -92,17 +92,17 @@ def run(
     *arguments: str,
     command: Sequence[str] = PYBERNETES,
     meanwhile: Callable[[], object] = lambda: None,
-) -> None:
-    """Run a command of `pybernetes`, and call `meanwhile` once it has started.
+) -> str:
+    """Run a command of `pybernetes`, call `meanwhile` once it has started, and return its output.
 
     Raises ClusterError with the command's message.
     """
     with subprocess.Popen(
-        [*command, *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+        [*command, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:
         try:
             meanwhile()
-            _, stderr = process.communicate()
+            stdout, stderr = process.communicate()
         finally:
             process.kill()  # if this thread was interrupted
     if process.returncode != 0:
@@ -112,6 +112,7 @@ def run(
         )
         is_explained = process.returncode > 0 and stderr.strip()
         raise ClusterError(stderr.strip() if is_explained else f"{stderr}{exit_message}")
+    return stdout
 
 
 def _send_signal(spec: ClusterSpec, name: str, signal_number: int) -> int:

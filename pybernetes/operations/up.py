@@ -42,7 +42,14 @@ from pybernetes.cluster import (
 )
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.setting_types import Changes
-from pybernetes.cluster.settings import BACKUP_SCHEDULE, LOOPBACK, NODE_SIZE, SETTINGS, flag_of
+from pybernetes.cluster.settings import (
+    BACKUP_SCHEDULE,
+    LOOPBACK,
+    NODE_SIZE,
+    SETTINGS,
+    flag_of,
+    format_flags,
+)
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
 from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
@@ -253,9 +260,17 @@ def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
         new = getattr(spec, name)
         is_ignored = name == "rootless_network" and spec.privileged
         if setting.changes is Changes.AFTER_DOWN and new != old and not is_ignored:
+            if isinstance(new, bool):
+                (new_flag,) = format_flags({name: new})
+                (old_flag,) = format_flags({name: old})
+                problem = f"{new_flag}: this cluster is running with {old_flag}"
+            else:
+                problem = (
+                    f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
+                    f" {old or 'none'}"
+                )
             raise ClusterError(
-                f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
-                f" {old or 'none'}; run `pybernetes down`, then `pybernetes up` with this flag"
+                f"{problem}; run `pybernetes down`, then `pybernetes up` with this flag"
             )
 
 

@@ -1,14 +1,14 @@
 """Cluster access: the Pybernetes client for objects, and HTTP for logs and exec."""
 
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from pybernetes.client.connection import Connection, open_connection
-from pybernetes.machinery.errors import qualified
+from pybernetes.machinery.errors import AlreadyExists, qualified
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.accounts import FIELD_MANAGER
@@ -48,6 +48,16 @@ class Access:
         """Return a connection that stays open until `stack` closes. Raises KubeconfigError."""
         opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
         return cls(await stack.enter_async_context(opening))
+
+    async def create_namespace(self, prefix: str) -> tuple[str, int]:
+        """Create a namespace and its default ServiceAccount; return its name and revision."""
+        from pybernetes.api.core_v1 import Namespace, ServiceAccount
+
+        request = {"metadata": {"generateName": f"{prefix}-"}}
+        meta = (await self.client.create(Namespace, request)).metadata
+        with suppress(AlreadyExists):  # the ServiceAccount controller was faster
+            await self.client.create(ServiceAccount, {"metadata": {"name": "default"}}, meta.name)
+        return meta.name, int(meta.resource_version)
 
     async def resource(self, name: str, api_version: str = "") -> Resource:
         """Resolve a kind, a plural or a short name to a resource. Raises LookupError."""

@@ -9,6 +9,7 @@ import asyncio
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from importlib import import_module
 from itertools import count
@@ -20,7 +21,7 @@ import pytest
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.ports import reserved_port
-from pybernetes.cluster.settings import CONTEXT, DEFAULTS, HOST, IMAGES, format_flags
+from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, HOST, IMAGES, format_flags
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
@@ -29,9 +30,11 @@ from pybernetes.linux import IS_LINUX, mounting
 from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
 from pybernetes.operations import faults
+from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
 from pybernetes.primitives.cached import cached_property
 
 from .background import Background
+from .summary import Summary
 
 if TYPE_CHECKING:
     from pybernetes.testbed.host import Host, Running
@@ -39,11 +42,19 @@ if TYPE_CHECKING:
 
     from .pyb import Cluster
 
+
+class _Default(str):
+    """The default of an argument, which `strict` may replace, unlike a value that a test gives."""
+
+    __slots__ = ()
+
+
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
-DEFAULT_IMAGES = "never"
+DEFAULT_IMAGES: str = _Default("never")
 """Unlike those of `pybernetes up`, the pods of tests run the host's programs by default."""
+DEFAULT_NETWORK: str = _Default(DEFAULTS.rootless_network)
 UP_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
 
@@ -52,10 +63,20 @@ class Clusters:
     """A cluster factory: the value of the `pyb_factory` fixture.
 
     Call it for an in-process cluster, or use `in_processes` or `existing`. `close` stops the
-    clusters that are still running. New clusters emulate `kubernetes_version` by default.
+    clusters that are still running. `kubernetes_version` and `strict` are the defaults for new
+    clusters. What the clusters have to report is added to `summary`.
     """
 
-    def __init__(self, directory: Path, kubernetes_version: str = "") -> None:
+    def __init__(
+        self,
+        directory: Path,
+        kubernetes_version: str = "",
+        *,
+        strict: bool = False,
+        summary: Summary | None = None,
+    ) -> None:
+        self._is_strict_by_default = strict
+        self._summary = summary or Summary()
         self._directory = directory
         self._default_version = kubernetes_version
         self._background = Background()
@@ -79,6 +100,7 @@ class Clusters:
         scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
+        strict: bool | None = None,
     ) -> "Cluster":
         """Return a new cluster, whose services are tasks of this process.
 
@@ -91,6 +113,9 @@ class Clusters:
         the other `nodes`, such as `2` and `"4Gi"`. `max_nodes` and the `scale_down` settings are
         those of the node autoscaler. The API is that of `kubernetes_version`, such as `"1.31"`,
         with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
+
+        `strict` is that of `pybernetes up`, and defaults to pytest's `--pyb-strict`. A strict
+        cluster with real pods needs pod networks, so its services run as in `in_processes`.
         """
         if runtime == "process":
             _require_linux('runtime="process"')
@@ -108,25 +133,41 @@ class Clusters:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
         controller_list = controllers if isinstance(controllers, str) else ",".join(controllers)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
-        requested = ClusterSpec(
-            self._directory,
-            nodes=nodes,
-            node_cpu=str(node_cpu),
-            node_memory=str(node_memory),
-            controllers=controller_list,
-            runtime=runtime,
-            images=images,
-            scheduler_config=str(scheduler_config or ""),
-            simulated_nodes=simulated_nodes,
-            simulated_config=str(simulated_config or ""),
-            max_nodes=max_nodes,
-            scale_down_delay=scale_down_delay,
-            scale_down_threshold=scale_down_threshold,
-            kubernetes_version=version,
-            feature_gates=gates,
-        )
+        settings: dict[str, Any] = {
+            "nodes": nodes,
+            "node_cpu": str(node_cpu),
+            "node_memory": str(node_memory),
+            "controllers": controller_list,
+            "runtime": runtime,
+            "images": images,
+            "scheduler_config": str(scheduler_config or ""),
+            "simulated_nodes": simulated_nodes,
+            "simulated_config": str(simulated_config or ""),
+            "max_nodes": max_nodes,
+            "scale_down_delay": scale_down_delay,
+            "scale_down_threshold": scale_down_threshold,
+            "kubernetes_version": version,
+            "feature_gates": gates,
+            "strict": self._is_strict(strict),
+        }
+        return self._start(settings)
+
+    def _start(self, settings: dict[str, Any]) -> "Cluster":
+        """Start a cluster in this process, unless its pods need networks of their own."""
+        requested = ClusterSpec(self._directory, **settings)
+        if requested.implies_full and requested.nodes:
+            return self._start_processes(settings)
         validate_autoscaling(requested)
+        requested = replace(requested, images=str(requested.images))  # a spec has plain strings
         return self._add_in_process(self._background.run(self._host.start(requested)))
+
+    def _is_strict(self, strict: bool | None) -> bool:
+        """Return the value of an argument `strict`, or its default. Raises ValueError."""
+        if strict is None:
+            return self._is_strict_by_default
+        if not isinstance(strict, bool):
+            raise ValueError(f"strict: Invalid value: {strict!r}: must be True or False")
+        return strict
 
     def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
         """Return the version and the feature gates as a spec has them. Raises ValueError."""
@@ -153,7 +194,7 @@ class Clusters:
         cluster_flag = f"--data-dir={data_dir}"
         flags = (cluster_flag, f"--owner={os.getpid()}", f"--context={CONTEXT}")
         try:
-            faults.run("up", f"--from={os.fspath(snapshot)}", *flags, meanwhile=_import_client)
+            self._run_up(f"--from={os.fspath(snapshot)}", *flags)
         except ClusterError:
             faults.run("down", cluster_flag)  # `up` leaves a copy running whose pods are not Ready
             raise
@@ -199,7 +240,7 @@ class Clusters:
         images: str = DEFAULT_IMAGES,
         simulated_nodes: int | None = DEFAULTS.simulated_nodes,
         keep: str = "",
-        rootless_network: str = DEFAULTS.rootless_network,
+        rootless_network: str = DEFAULT_NETWORK,
         node_cpu: str | float = DEFAULTS.node_cpu,
         node_memory: str | int = DEFAULTS.node_memory,
         simulated_config: Path | None = None,
@@ -208,51 +249,59 @@ class Clusters:
         scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
+        strict: bool | None = None,
     ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
         With `keep`, it is the cluster of that name (`pybernetes list` shows it), with its original
         settings, and stays up. `rootless_network="isolated"` gives pods their own network without
-        root too. Raises ClusterError with the output of `pybernetes up`.
+        root too. `strict` implies that, and `images="always"`. Raises ClusterError with the output
+        of `pybernetes up`.
         """
         if runtime != "fake" or rootless_network != HOST:
             _require_linux("a cluster with real pods")
+        version, gates = self._parse_release(kubernetes_version, feature_gates)
+        settings = {
+            "kubernetes_version": version,
+            "feature_gates": gates,
+            "stores": stores,
+            "nodes": nodes,
+            "runtime": runtime,
+            "images": images,
+            "rootless_network": rootless_network,
+            "node_cpu": node_cpu,
+            "node_memory": node_memory,
+            "max_nodes": max_nodes,
+            "scale_down_delay": scale_down_delay,
+            "scale_down_threshold": scale_down_threshold,
+            "simulated_config": simulated_config,
+            "simulated_nodes": simulated_nodes,
+            "strict": self._is_strict(strict),
+        }
+        return self._start_processes(settings, keep)
+
+    def _start_processes(self, settings: Mapping[str, Any], keep: str = "") -> "Cluster":
+        """Start a cluster with `pybernetes up`. Raises ClusterError, ValueError."""
         data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
-        cluster_flag = f"--name={keep}" if keep else f"--data-dir={data_dir}"
-        flags = [] if keep else [f"--owner={os.getpid()}"]
-        is_new = not (data_dir / "cluster.json").exists()
-        if is_new:
-            version, gates = self._parse_release(kubernetes_version, feature_gates)
-            settings = {
-                "kubernetes_version": version,
-                "feature_gates": gates,
-                "stores": stores,
-                "nodes": nodes,
-                "runtime": runtime,
-                "images": images,
-                "context": CONTEXT,
-                "rootless_network": rootless_network,
-                "node_cpu": node_cpu,
-                "node_memory": node_memory,
-                "max_nodes": max_nodes,
-                "scale_down_delay": scale_down_delay,
-                "scale_down_threshold": scale_down_threshold,
-            }
-            if simulated_config is not None:
-                settings["simulated_config"] = simulated_config
-            if simulated_nodes is not None:
-                settings["simulated_nodes"] = simulated_nodes
-            flags += format_flags(settings)
+        flags = [f"--name={keep}"] if keep else [f"--data-dir={data_dir}", f"--owner={os.getpid()}"]
         with reserved_port() as port:  # the default port is left to the user's own cluster
-            if is_new:
-                flags.append(f"--api-port={port}")
-            faults.run(
-                "up", cluster_flag, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client
-            )
+            if not (data_dir / "cluster.json").exists():
+                flags += _flags_of_up({**settings, "context": CONTEXT, "api_port": port})
+            self._run_up(f"--timeout={UP_TIMEOUT_S}", *flags)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
+        if settings["strict"] and not spec.strict:
+            raise ClusterError(
+                f"the kept cluster {keep} is not strict; delete it with"
+                f" `pybernetes down --name={keep} --purge`"
+            )
         end = None if keep else partial(asyncio.to_thread, _stop, spec)
         return self._add(spec.kubeconfig, self._directory, spec=spec, end=end)
+
+    def _run_up(self, *flags: str) -> None:
+        """Run `pybernetes up`, and keep what it says of a strict cluster's limits."""
+        lines = faults.run("up", *flags, meanwhile=_import_client).splitlines()
+        self._summary.add_notes(line for line in lines if line.startswith(LIMIT_PREFIX))
 
     def existing(self, kubeconfig: Path) -> "Cluster":
         """Return the running cluster of a kubeconfig; closing the result does not stop it."""
@@ -285,10 +334,24 @@ class Clusters:
         """
         from .pyb import Cluster  # slow to import
 
-        cluster = Cluster(kubeconfig, directory, self._background, **options)
+        cluster = Cluster(kubeconfig, directory, self._background, summary=self._summary, **options)
         self._clusters = [earlier for earlier in self._clusters if not earlier.is_closed]
         self._clusters.append(cluster)
         return cluster
+
+
+def _flags_of_up(settings: Mapping[str, Any]) -> list[str]:
+    """Return the flags for the settings that are not None. Raises ValueError."""
+    values = {name: value for name, value in settings.items() if value is not None}
+    if values["strict"] and values["runtime"] != "fake":
+        for name, implied in FULL.items():
+            value = values.pop(name, implied)  # --strict implies the right one
+            if value != implied and not isinstance(value, _Default):
+                raise ValueError(
+                    f'{name}="{value}" is not possible in a strict cluster, whose pods have their'
+                    " own images and networks; pass strict=False"
+                )
+    return format_flags(values)
 
 
 def _require_choice(name: str, value: str, choices: Sequence[str]) -> None:

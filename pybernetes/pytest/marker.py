@@ -37,6 +37,8 @@ class ClusterChoice:
     """Whether the test gets a cluster of its own, instead of a namespace in a shared one."""
     is_full: bool = False
     """Whether pods get images and networks of their own, as with `pybernetes up --full`."""
+    is_strict: bool | None = None
+    """The marker's `strict`. None leaves the choice to --pyb-strict."""
     settings: dict[str, Any] = field(default_factory=dict)
     snapshot: object = None
     """The marker's `snapshot` as the user wrote it; `find_snapshot` checks it."""
@@ -51,9 +53,11 @@ def usage() -> str:
     return (
         f'pybernetes(isolation="namespace", {settings}, snapshot=None, full=False):'
         " configure the `pyb` fixture;"
-        ' isolation="cluster" or any other argument but full gives the test its own cluster;'
+        ' isolation="cluster" or any other argument but full and strict gives'
+        " the test its own cluster;"
         " snapshot names a fixture that returns pyb.snapshot(), or a file from `pybernetes save`;"
-        " full=True, as `pybernetes up --full`, gives pods images and networks of their own"
+        " full=True, as `pybernetes up --full`, gives pods images and networks of their own;"
+        " strict=True, as `pybernetes up --strict`, also forgives nothing that Kubernetes does not"
     )
 
 
@@ -63,6 +67,9 @@ def parse(marker: pytest.Mark | None) -> ClusterChoice:
         return ClusterChoice()
     arguments = dict(marker.kwargs)
     is_full = bool(arguments.pop("full", False))
+    is_strict = arguments.pop("strict", None)
+    if not isinstance(is_strict, bool | None):
+        raise _error(f"strict: Invalid value: {is_strict!r}: must be True or False")
     if arguments.get("snapshot") is None:
         arguments.pop("snapshot", None)
     # Any setting or snapshot implies that the test gets a cluster of its own.
@@ -80,13 +87,18 @@ def parse(marker: pytest.Mark | None) -> ClusterChoice:
     if is_full and conflicts:
         raise _error(f"{', '.join(conflicts)}: Forbidden: not together with full=True")
     snapshot = arguments.pop("snapshot", None)
-    if snapshot is not None and arguments:
+    setting_names = [*arguments] if is_strict is None else [*arguments, "strict"]
+    if snapshot is not None and setting_names:
         raise _error(
-            f"{', '.join(arguments)}: Forbidden: a snapshot has the settings of the cluster in"
+            f"{', '.join(setting_names)}: Forbidden: a snapshot has the settings of the cluster in"
             " which it was taken"
         )
     return ClusterChoice(
-        is_dedicated=isolation == "cluster", is_full=is_full, settings=arguments, snapshot=snapshot
+        is_dedicated=isolation == "cluster",
+        is_full=is_full,
+        is_strict=is_strict,
+        settings=arguments,
+        snapshot=snapshot,
     )
 
 

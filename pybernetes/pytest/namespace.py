@@ -29,6 +29,7 @@ from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
 
 from . import forms, helm, in_docker, service_address, teardown, waiting
+from .event_reader import current_test
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
@@ -81,6 +82,7 @@ class Namespace(Generic[C]):
         """The resourceVersion at which the namespace was created for the test; otherwise 0."""
         self.created: list[teardown.ObjectRef] = []
         """The objects that the test created outside the namespace, which are deleted with it."""
+        self.first_test = current_test()
         self._port_forwards = ExitStack()
         """The local ports that `address` has forwarded into a cluster in Docker."""
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from .clusters import Clusters
     from .marker import ClusterChoice
     from .pyb import Cluster, Pyb
+    from .summary import Summary
 
 PREFIX_LENGTH_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
@@ -34,6 +35,8 @@ _pyb_by_test: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
 _failed_tests: WeakSet[pytest.Item] = WeakSet()
 _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The kubeconfigs of the clusters that stay up."""
+_summaries: WeakKeyDictionary[pytest.Config, Summary] = WeakKeyDictionary()
+"""What to print after the last test, in a session that has used a cluster."""
 _versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The Kubernetes versions of --pyb-kubernetes-version."""
 
@@ -41,6 +44,12 @@ _versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Register the command-line options."""
     group = parser.getgroup("pybernetes", "Kubernetes clusters for tests (pybernetes)")
+    group.addoption(
+        "--pyb-strict",
+        action="store_true",
+        help="run tests on strict clusters, which forgive nothing that Kubernetes does not; their"
+        " pods run on images",
+    )
     group.addoption(
         "--pyb-keep",
         action="store_true",
@@ -104,6 +113,12 @@ def _versions_of(config: pytest.Config) -> list[str]:
         raise pytest.UsageError(f"--pyb-kubernetes-version: {error}") from None
 
 
+def _summary_of(config: pytest.Config) -> Summary:
+    from .summary import Summary
+
+    return _summaries.setdefault(config, Summary())
+
+
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Repeat tests for each version. pytest groups them, so each shared cluster starts once."""
     versions = _versions[metafunc.config]
@@ -128,7 +143,9 @@ def _pyb_version(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture(scope="session")
-def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> Iterator[Clusters]:
+def pyb_factory(
+    tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config, _pyb_version: str
+) -> Iterator[Clusters]:
     """A factory for additional clusters; each stops with its `with` block or with the session."""
     require_unix()
     from pybernetes.services.nodeagent.host import private_dirs
@@ -138,20 +155,37 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> 
     directory = tmp_path_factory.mktemp("pybernetes")
     # Pods that run on the host's files must not see this directory, or any cluster created in it.
     private_dirs.register(directory)
-    clusters = Clusters(directory, _pyb_version)
+    clusters = Clusters(
+        directory,
+        _pyb_version,
+        strict=pytestconfig.getoption("--pyb-strict"),
+        summary=_summary_of(pytestconfig),
+    )
     yield clusters
     clusters.close()
 
 
 @pytest.fixture(scope="session")
-def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version: str) -> Cluster:
+def pyb_cluster(request: pytest.FixtureRequest, _pyb_version: str) -> Cluster:
     """The cluster that tests share: one for the session, or one for each xdist worker."""
+    is_strict = request.config.getoption("--pyb-strict")
+    cluster: Cluster = request.getfixturevalue(
+        "_pyb_strict_cluster" if is_strict else "_pyb_default_cluster"
+    )
+    return cluster
+
+
+@pytest.fixture(scope="session")
+def _pyb_default_cluster(
+    pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version: str
+) -> Cluster:
+    """The shared cluster with the default settings, or else that of --pyb-kubeconfig."""
     kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
     if kubeconfig:
         return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
     network = pytestconfig.getoption("--pyb-rootless-network")
     return _start_shared_cluster(
-        pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network
+        pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network, strict=False
     )
 
 
@@ -166,12 +200,36 @@ def _pyb_full_cluster(
     from pybernetes.cluster.settings import FULL
 
     if request.config.getoption("--pyb-kubeconfig"):
-        cluster: Cluster = request.getfixturevalue("pyb_cluster")
+        cluster: Cluster = request.getfixturevalue("_pyb_default_cluster")
         spec = cluster.spec
         if spec and not (spec.privileged or spec.has_rootless_network):
             raise pytest.UsageError("full=True: start the cluster of --pyb-kubeconfig with --full")
         return cluster
-    return _start_shared_cluster(pyb_factory, request.config, "pytest-full", _pyb_version, **FULL)
+    return _start_shared_cluster(
+        pyb_factory, request.config, "pytest-full", _pyb_version, **FULL, strict=False
+    )
+
+
+@pytest.fixture(scope="session")
+def _pyb_strict_cluster(
+    request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
+) -> Cluster:
+    """The cluster that the tests marked `strict=True` share, or all tests with --pyb-strict."""
+    from pybernetes.cluster import data_dirs
+
+    config = request.config
+    if not config.getoption("--pyb-kubeconfig"):
+        return _start_shared_cluster(
+            pyb_factory, config, "pytest-strict", _pyb_version, strict=True
+        )
+    cluster: Cluster = request.getfixturevalue("_pyb_default_cluster")
+    spec = data_dirs.mirrored(cluster.kubeconfig.parent) if cluster.container else cluster.spec
+    if spec is None:
+        note = "Cannot tell whether the cluster of --pyb-kubeconfig is strict."
+        _summary_of(config).add_notes([note])
+    elif not spec.strict:
+        raise pytest.UsageError("start the cluster of --pyb-kubeconfig with --strict")
+    return cluster
 
 
 def _start_shared_cluster(
@@ -220,17 +278,24 @@ def _restore(request: pytest.FixtureRequest, snapshot: Snapshot | Path) -> Pyb:
 
 
 def _cluster_for(request: pytest.FixtureRequest, choice: ClusterChoice) -> Cluster:
-    """Return one of the two shared clusters, or start a dedicated one."""
+    """Return one of the shared clusters, or start a dedicated one."""
     from pybernetes.cluster.settings import FULL
 
+    is_strict_run = request.config.getoption("--pyb-strict")
+    is_strict = is_strict_run if choice.is_strict is None else choice.is_strict
     if not choice.is_dedicated:
-        fixture = "_pyb_full_cluster" if choice.is_full else "pyb_cluster"
+        if choice.is_full and not is_strict:
+            fixture = "_pyb_full_cluster"
+        elif is_strict == is_strict_run:
+            fixture = "pyb_cluster"  # a project may have overridden it
+        else:
+            fixture = "_pyb_strict_cluster" if is_strict else "_pyb_default_cluster"
         shared: Cluster = request.getfixturevalue(fixture)
         return shared
     factory: Clusters = request.getfixturevalue("pyb_factory")
     if choice.is_full:
-        return factory.in_processes(**choice.settings, **FULL)
-    return factory(**choice.settings)
+        return factory.in_processes(**choice.settings, **FULL, strict=is_strict)
+    return factory(**choice.settings, strict=is_strict)
 
 
 def _namespace_prefix(test_name: str) -> str:
@@ -270,23 +335,34 @@ def pytest_runtest_makereport(
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Report an xdist worker's kept clusters to the main process."""
+    """Report an xdist worker's kept clusters and its summary to the main process."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
         output["pybernetes_kept"] = _kept_kubeconfigs[session.config]
+        if summary := _summaries.get(session.config):
+            output["pybernetes_notes"] = summary.notes
+            output["pybernetes_messages"] = summary.messages_by_test
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """Collect the clusters that an xdist worker keeps."""
-    _kept_kubeconfigs[node.config].extend(
-        getattr(node, "workeroutput", {}).get("pybernetes_kept", ())
-    )
+    """Collect the clusters that an xdist worker keeps, and its summary."""
+    output = getattr(node, "workeroutput", {})
+    _kept_kubeconfigs[node.config].extend(output.get("pybernetes_kept", ()))
+    if "pybernetes_notes" in output:
+        summary = _summary_of(node.config)
+        summary.add_notes(output["pybernetes_notes"])
+        for test, messages in output["pybernetes_messages"].items():
+            summary.add(test, messages)
 
 
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
-    """Print the locations of the clusters that were kept."""
+    """Print the summary, and the locations of the clusters that were kept."""
+    summary = _summaries.get(config)
+    if summary and (text := "\n".join(summary.lines())):
+        terminalreporter.write_sep("=", "pybernetes", yellow=True)
+        terminalreporter.write_line(text)
     for kubeconfig in _kept_kubeconfigs[config]:
         terminalreporter.write_line(f"A cluster is still up: export KUBECONFIG={kubeconfig}")

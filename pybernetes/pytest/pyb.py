@@ -9,7 +9,7 @@ A cluster has *settled* when none of its components has work left.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import replace
 from functools import wraps
 from pathlib import Path
@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, ov
 from pybernetes.client.kinds import T
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import clock as clocks
-from pybernetes.machinery.errors import AlreadyExists, ApiError
+from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults as process_faults
 from pybernetes.testbed.operator import settle
@@ -29,9 +29,11 @@ from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
 from .background import Background, run_while_alive
 from .clock import AsyncClock, Clock
+from .event_reader import EventReader
 from .faults import Faults, Requests
 from .forms import Selector, seconds, with_usage
 from .namespace import SETTLE_S, WAIT_S, Namespace
+from .summary import Summary
 
 if TYPE_CHECKING:
     from pybernetes.client.settle import Components
@@ -63,6 +65,7 @@ class Cluster:
         end: Callable[[], Awaitable[None]] | None = None,
         container: str = "",
         clock: clocks.Clock | None = None,
+        summary: Summary | None = None,
     ) -> None:
         """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
 
@@ -84,6 +87,7 @@ class Cluster:
         self._access: Access | None = None
         self._components: Components | None = None
         self.operators: list[teardown.StartedOperator] = []
+        self.event_reader = EventReader(summary or Summary(), spec, self.access, self._exit_stack)
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -101,16 +105,7 @@ class Cluster:
         return pyb
 
     async def _new_namespace(self, name: str) -> tuple[str, int]:
-        """Create a namespace and its default ServiceAccount; return its name and revision."""
-        from pybernetes.api.core_v1 import Namespace, ServiceAccount
-
-        client = (await self.access()).client
-        namespace = await client.create(Namespace, {"metadata": {"generateName": f"{name}-"}})
-        with suppress(AlreadyExists):  # the ServiceAccount controller was faster
-            await client.create(
-                ServiceAccount, {"metadata": {"name": "default"}}, namespace.metadata.name
-            )
-        return namespace.metadata.name, int(namespace.metadata.resource_version)
+        return await (await self.access()).create_namespace(name)
 
     def settle(self, timeout_s: float | str = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
@@ -234,6 +229,9 @@ class Cluster:
         self._background.run(self._close())
 
     async def _close(self) -> None:
+        has_crashed = self._life is not None and self._life.done()
+        if self._end is not None and not has_crashed:
+            await self.event_reader.read_cluster()
         self.is_closed = True
         for started in self.operators:
             self._exit_stack.push_async_callback(started.exit_stack.aclose)  # stops the operator

@@ -31,6 +31,7 @@ from pybernetes.testbed.webhooks import CRDS, WEBHOOK_CONFIGURATIONS
 
 from . import waiting
 from .access import Access
+from .event_reader import EventReader
 
 FINALIZE_S = 10.0
 """How long the operators of `pyb.operator` may work on finalizers."""
@@ -66,6 +67,7 @@ class Cluster(Protocol):
     container: str
     """The name of the cluster's Docker container. A remote cluster has neither this nor a spec."""
     operators: list[StartedOperator]
+    event_reader: EventReader
 
     async def access(self) -> Access:
         """Return the administrator's connection."""
@@ -79,6 +81,7 @@ class _Namespace(Protocol):
     revision: int
     """The resourceVersion at which the namespace was created for the test; otherwise 0."""
     created: list[ObjectRef]
+    first_test: str
 
     @property
     def cluster(self) -> Cluster: ...
@@ -89,6 +92,9 @@ async def close(namespace: _Namespace, *, keep_objects: bool = False) -> None:
 
     Without operators and CRDs, this takes one request for each of those objects.
     """
+    other_namespaces = [ref.name for ref in namespace.created if ref.resource == NAMESPACES]
+    for name in (namespace.name, *other_namespaces):
+        await namespace.cluster.event_reader.read_namespace(name, namespace.first_test)
     teardown = _Teardown(namespace, (await namespace.cluster.access()).client)
     async with AsyncExitStack() as stack:
         for started in teardown.operators:

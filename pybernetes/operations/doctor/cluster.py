@@ -14,8 +14,8 @@ from pybernetes.machinery.host_restrictions import USE_FULL
 
 from .. import status
 from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
-from . import pasting
-from .checks import ERROR, OK, WARNING, Check
+from . import pasting, strict
+from .checks import ERROR, OK, WARNING, Check, check
 from .findings import NO_DNS
 from .pods import PodError, run_probes
 
@@ -63,8 +63,10 @@ def checks(
     else:
         # Rewrite `kubectl` in each suggested fix, so that it reaches this cluster when pasted.
         kubectl = pasting.kubectl_for(spec)
-        for check in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
-            yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
+        for result in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
+            yield result._replace(fix=pasting.with_kubectl(result.fix, kubectl))
+        ok_message = "connect() to a Service succeeds only if a pod accepts"
+        yield check("connect", strict.connect_restriction(spec), ok_message, WARNING)
 
 
 def _stop_command(spec: ClusterSpec, pid: int | None) -> str:

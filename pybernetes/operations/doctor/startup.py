@@ -20,8 +20,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
     # Say which runtime was detected, unless the reason is simply that the host has no Docker.
     if choice and choice.reason != NO_ENGINE.cause:
         yield f"Runtime: {choice.runtime} ({choice.reason})"
-    if note := rootless_note(spec):
-        yield note
+    yield from pod_notes(spec)
     restrictions = [
         *host_network.firewall_restrictions(spec),
         *host_network.route_restrictions(spec),
@@ -31,7 +30,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         restrictions.append(
             ownership_restriction._replace(fix=f"{ownership_restriction.fix}; then {RESTART}")
         )
-    elif not spec.privileged and spec.images == "always":
+    elif not spec.privileged and spec.images == "always" and not spec.strict:
         from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
 
         missing_ids = user_id_restriction(spec)
@@ -39,6 +38,17 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
             restrictions.append(missing_ids)
     restrictions += file_system_restrictions(spec)
     yield from (f"Warning: {restriction}" for restriction in restrictions)
+
+
+def pod_notes(spec: ClusterSpec) -> list[str]:
+    """Return what the pods of a running cluster lack on this host."""
+    note = rootless_note(spec)
+    # A warning says that pods cannot start at all, which matters more than their limits.
+    if spec.strict and not note.startswith("Warning:"):
+        from . import strict
+
+        return strict.limits(spec)
+    return [note] if note else []
 
 
 def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:

@@ -37,7 +37,9 @@ FIELDS_BY_VARIABLE = {
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
 """Sets the Kubernetes version if no node image has a version in its tag."""
-STRICT_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
+STRICT_VARIABLE = "PYBERNETES_KIND_STRICT"
+"""If `true`, the cluster is strict, as with `pybernetes up --strict`."""
+STRICT_VERSION_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
 PATCHED_FIELDS = ("cluster_domain", "certificate_lifetime", "cloud_provider")
@@ -51,7 +53,7 @@ def release_fields(
     choice = release.choose(cluster, image, _default_version())
     # `unmet` has a warning for each node image whose tag does not name the chosen version.
     for subject, warning in choice.unmet.items():
-        if os.environ.get(STRICT_VARIABLE) == "true":
+        if os.environ.get(STRICT_VERSION_VARIABLE) == "true":
             raise ClusterError(
                 f"{subject} cannot be emulated: the tags of all nodes must name the same"
                 f" Kubernetes version, from {releases.SUPPORTED}. If no tag names a version,"
@@ -131,10 +133,19 @@ def spec_fields(
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
         "images": "always",  # never run a host program in place of a container's image
+        "strict": _is_strict(),
         **patched_fields,
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
         **environment_fields,
     }
+
+
+def _is_strict() -> bool:
+    """Return whether the environment asks for a strict cluster. Raises ClusterError."""
+    value = os.environ.get(STRICT_VARIABLE) or "false"
+    if value not in ("true", "false"):
+        raise ClusterError(f"{STRICT_VARIABLE}: Invalid value: {value!r}: must be true or false")
+    return value == "true"
 
 
 def _patched_fields(

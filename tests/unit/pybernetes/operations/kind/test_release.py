@@ -57,7 +57,7 @@ def test_an_image_that_names_no_version_is_unmet_unless_a_setting_names_one(
     monkeypatch.setenv(kind_release.VARIABLE, "v0.31.0")
     warning = f"--image {image} is ignored, as it names no version: the cluster runs Kubernetes"
     assert version_and_messages(image) == ("1.35", [f"WARNING: {warning} 1.35"])
-    monkeypatch.setenv(create.STRICT_VARIABLE, "true")
+    monkeypatch.setenv(create.STRICT_VERSION_VARIABLE, "true")
     with pytest.raises(ClusterError, match=f"set {create.VERSION_VARIABLE}"):
         version_and_messages(image)
     monkeypatch.setenv(create.VERSION_VARIABLE, "1.33")
@@ -102,7 +102,7 @@ def test_an_unmet_image_gets_a_warning_or_on_request_an_error(
     monkeypatch.setenv(create.VERSION_VARIABLE, "1.33")
     warning = f"WARNING: --image {image}: {NEAREST.format('1.29', '1.31')}"
     assert version_and_messages(image) == ("1.31", [warning])
-    monkeypatch.setenv(create.STRICT_VARIABLE, "true")
+    monkeypatch.setenv(create.STRICT_VERSION_VARIABLE, "true")
     with pytest.raises(ClusterError, match="cannot be emulated"):
         version_and_messages(image)
 

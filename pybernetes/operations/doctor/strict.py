@@ -1,0 +1,72 @@
+"""What this host keeps a strict cluster from doing as Kubernetes does.
+
+`up`, `pybernetes kind` and the pytest plugin name each such limit once, with its fix.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, USE_FULL, USE_ROOT, Restriction
+
+PREFIX: Final = "Not strict: "
+"""The start of each line. The pytest plugin finds the lines in the output of `up` by it."""
+EARLY_ACCEPT: Final = "connect() to a Service succeeds even if its pod refuses"
+EARLY_ACCEPT_ON_HOST: Final = (
+    "connect() from the host to a Service succeeds even if its pod refuses"
+)
+
+
+def limits(spec: ClusterSpec) -> list[str]:
+    """Return one line for each limit of a running strict cluster."""
+    if not spec.nodes or spec.runtime == "fake":  # no container runs
+        return []
+    lines = []
+    for cause, fix in _restrictions(spec):
+        strict_fix = f"{fix} --strict" if fix == USE_ROOT else fix
+        lines.append(f"{PREFIX}{Restriction(cause, strict_fix)}")
+    return lines
+
+
+def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
+    # These modules work only on Linux, and are slow to import.
+    from pybernetes.cluster import host_isolation
+    from pybernetes.linux import rootless_network
+    from pybernetes.services.proxy.firewall import pod_network
+
+    if not spec.privileged and rootless_network.failure(spec.run):
+        lacks = "pods have no isolation, resource limits, NetworkPolicies or private IPs"
+        yield _why_no_namespaces(spec).with_effect(f"{lacks}, and {EARLY_ACCEPT}")
+        return
+    if no_cgroups := host_isolation.cgroup_restriction():
+        yield no_cgroups.with_effect("CPU and memory limits are not enforced")
+    if not spec.privileged and (no_user_ids := host_isolation.user_id_restriction(spec)):
+        yield no_user_ids.with_effect("pods have no real user IDs")
+    if not pod_network.is_bridge_filtered():
+        yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
+    if early_accept := connect_restriction(spec):
+        yield early_accept
+
+
+def _why_no_namespaces(spec: ClusterSpec) -> Restriction:
+    """Return why a rootless cluster has failed to set up its pod network."""
+    from pybernetes.cluster import host_isolation
+    from pybernetes.linux import rootless_network
+
+    if forbidden := host_isolation.namespace_restriction():
+        return host_isolation.with_restart(forbidden, spec)
+    other_failure = Restriction(rootless_network.failure(spec.run), USE_ROOT)
+    return host_isolation.restart_restriction(spec) or other_failure
+
+
+def connect_restriction(spec: ClusterSpec) -> Restriction | None:
+    """Return which clients can connect to a Service before any of its pods has accepted."""
+    from pybernetes.linux import rootless_network
+
+    if spec.privileged:
+        return None
+    if not spec.has_rootless_network:
+        return Restriction("pods share the host's network", USE_FULL).with_effect(EARLY_ACCEPT)
+    if rootless_network.failure(spec.run):
+        return _why_no_namespaces(spec).with_effect(EARLY_ACCEPT)
+    return Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)

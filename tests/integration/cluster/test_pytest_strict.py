@@ -1,0 +1,115 @@
+"""Strict clusters in pytest, and its summary of the failures that Kubernetes would expose."""
+
+import sys
+
+import pytest
+
+from .test_pytest_plugin import without_privileges
+
+pytest_plugins = "pytester"
+
+MARKERS = """
+import pytest
+
+def check(pyb, *, strict, images, nodes=1):
+    spec = pyb.cluster.spec
+    assert (spec.strict, spec.images, spec.nodes) == (strict, images, nodes)
+
+def test_unmarked(pyb, pyb_cluster, pytestconfig):
+    strict = pytestconfig.getoption("--pyb-strict")
+    check(pyb, strict=strict, images="always" if strict else "never")
+    assert pyb.cluster is pyb_cluster
+
+@pytest.mark.pybernetes(strict=True)
+def test_shared(pyb):
+    check(pyb, strict=True, images="always")
+
+@pytest.mark.pybernetes(strict=False)
+def test_opted_out(pyb):
+    check(pyb, strict=False, images="never")
+
+@pytest.mark.pybernetes(strict=True, nodes=2, controllers="*,-deployment")
+def test_dedicated(pyb):
+    check(pyb, strict=True, images="always", nodes=2)
+    assert pyb.cluster.spec.controllers == "*,-deployment"
+
+@pytest.mark.pybernetes(runtime="fake")
+def test_in_process(pyb, pytestconfig):
+    check(pyb, strict=pytestconfig.getoption("--pyb-strict"), images="never")
+    pyb.clock.advance("1s")
+
+def test_contradictions(pyb_factory):
+    with pytest.raises(ValueError, match='images="never" is not possible in a strict cluster'):
+        pyb_factory(strict=True, images="never")
+    with pytest.raises(ValueError, match='rootless_network="host" is not possible'):
+        pyb_factory.in_processes(strict=True, rootless_network="host")
+
+@pytest.mark.pybernetes(strict="yes")
+def test_bad_value(pyb): ...
+"""
+
+EVENTS = """
+import pytest
+
+def record(pyb, message, reason="FailureForgiven"):
+    pyb.apply({
+        "apiVersion": "v1", "kind": "Event", "metadata": {"generateName": "web."},
+        "involvedObject": {"kind": "Service", "name": "web", "namespace": pyb.namespace},
+        "type": "Warning", "reason": reason, "message": message,
+    })
+
+def test_shared(pyb):
+    record(pyb, "in the shared cluster")
+
+def test_sound(pyb):
+    record(pyb, "unrelated", reason="BackOff")
+
+@pytest.mark.pybernetes(nodes=0)
+def test_dedicated(pyb):
+    record(pyb.cluster.in_namespace("default"), "in a dedicated one", reason="ConnectionsFailed")
+
+def test_factory(pyb_factory):
+    with pyb_factory(nodes=0) as cluster, cluster.namespace() as pyb:
+        for number in range(7):
+            record(pyb, f"number {number}")
+"""
+
+
+@pytest.mark.needs("setpriv", "user-namespaces")
+@pytest.mark.parametrize("options", [(), ("--pyb-strict",)], ids=["markers", "option"])
+def test_the_marker_and_the_option_choose_strict_clusters(pytester, options):
+    pytester.makepyfile(test_it=MARKERS)
+    run = pytester.run(*without_privileges(), sys.executable, "-m", "pytest", *options)
+    run.assert_outcomes(passed=6, errors=1)
+    run.stdout.fnmatch_lines(["*strict: Invalid value: 'yes': must be True or False"])
+    limits = [line for line in run.stdout.lines if line.startswith("Not strict: ")]
+    assert len(limits) == len({*limits}) > 0
+
+
+def test_the_option_refuses_a_running_cluster_that_is_not_strict(pytester, pyb_cluster):
+    pytester.makepyfile(test_it="def test_it(pyb): ...")
+    run = pytester.runpytest_subprocess(
+        "--pyb-strict", f"--pyb-kubeconfig={pyb_cluster.kubeconfig}"
+    )
+    run.assert_outcomes(errors=1)
+    run.stdout.fnmatch_lines(["*start the cluster of --pyb-kubeconfig with --strict"])
+
+
+@pytest.mark.parametrize("options", [(), ("-n2",)], ids=["one process", "xdist"])
+def test_the_summary_lists_each_tests_events_once_and_no_test_fails(pytester, options):
+    pytester.makepyfile(test_it=EVENTS)
+    run = pytester.runpytest_subprocess(*options)
+    run.assert_outcomes(passed=4)
+    expected = [
+        "=* pybernetes *=",
+        "These failures happen on Kubernetes*",
+        "test_it.py::test_dedicated",
+        "  in a dedicated one",
+        "test_it.py::test_factory",
+        *(f"  number {number}" for number in (6, 5, 4, 3, 2)),
+        "  and 2 more",
+        "test_it.py::test_shared",
+        "  in the shared cluster",
+        "=* 4 passed*",
+    ]
+    run.stdout.fnmatch_lines(expected, consecutive=True)

@@ -1,0 +1,74 @@
+"""`--strict` in `up`, `status`, `list`, copies and kind, and the limits that `up` names."""
+
+import json
+
+import pytest
+
+from .test_doctor import as_user, checks, home  # noqa: F401
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def limits(output):
+    return [line for line in output.splitlines() if "Not strict: " in line]
+
+
+def succeeded(result):
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):  # noqa: F811
+    def is_strict(flag=""):
+        return json.loads(succeeded(as_user(f"pybernetes status --json {flag}")))["strict"]
+
+    def refused(flags):
+        result = as_user(f"pybernetes up {flags}")
+        assert result.returncode == 1
+        return result.stderr
+
+    output = succeeded(as_user("pybernetes up --strict"))
+    assert len(limits(output)) == len({*limits(output)})
+    assert any("connect() from the host" in line for line in limits(output))
+    assert all(". Fix: " in line for line in limits(output))
+    assert checks(as_user("pybernetes doctor --json"))["connect"]["status"] == "warning"
+    assert "Strict:       yes" in as_user("pybernetes status").stdout
+    assert as_user("pybernetes list").stdout.split()[-1] == "yes"
+    assert "--no-strict: this cluster is running with --strict; run" in refused("--no-strict")
+    assert "--images never is not possible in a strict cluster" in refused("--images never")
+
+    succeeded(as_user("pybernetes save saved.tar; pybernetes down; pybernetes up"))
+    assert is_strict()
+    try:
+        assert "is not possible" in refused("--name copy --from saved.tar --images auto")
+        assert limits(succeeded(as_user("pybernetes up --name copy --from saved.tar")))
+        assert is_strict("--name copy")
+    finally:
+        as_user("pybernetes down --name copy --purge")
+
+    succeeded(as_user("pybernetes backup backup.tar.gz; pybernetes down"))
+    succeeded(as_user("pybernetes restore backup.tar.gz"))
+    assert is_strict()
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_fake_pods_have_no_limits_and_no_strict_ends_the_setting(as_user):  # noqa: F811
+    assert limits(succeeded(as_user("pybernetes up --strict --runtime fake"))) == []
+    succeeded(as_user("pybernetes down; pybernetes up --no-strict"))
+    assert "Strict:       no" in as_user("pybernetes status").stdout
+    assert "running with --no-strict" in as_user("pybernetes up --strict").stderr
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_kind_takes_the_setting_from_a_variable(as_user):  # noqa: F811
+    create = "pybernetes kind create cluster --kubeconfig config"
+    assert "must be true or false" in as_user(f"PYBERNETES_KIND_STRICT=yes {create}").stderr
+    contradiction = as_user(f"PYBERNETES_KIND_STRICT=true PYBERNETES_KIND_IMAGES=never {create}")
+    assert "--images never is not possible in a strict cluster" in contradiction.stderr
+    try:
+        result = as_user(f"PYBERNETES_KIND_STRICT=true {create}")
+        assert (result.returncode, bool(limits(result.stderr))) == (0, True), result.stderr
+        assert "Strict:       yes" in as_user("pybernetes status --name kind-kind").stdout
+    finally:
+        as_user("pybernetes kind delete cluster --kubeconfig config")
