@@ -26,6 +26,11 @@ USUAL_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms;
 WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(USUAL_TRANSPORT))
 # Empty: host for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
+# 1 or 0. Empty: 0 for a new cluster, otherwise what the cluster had.
+STRICT ?=
+STRICT_FLAG_1 = --strict
+STRICT_FLAG_0 = --no-strict
+STRICT_FLAG = $(if $(STRICT),$(or $(STRICT_FLAG_$(STRICT)),$(error STRICT must be 1 or 0)))
 SEEDS ?= 1-10
 OF ?= store
 # Empty: `make differential` compares every part whose reference is installed.
@@ -210,9 +215,9 @@ simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
-up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated)
+up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated STRICT=1|0)
 	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
-		$(TRANSPORT:%=--transport %) $(ROOTLESS_NETWORK:%=--rootless-network %)
+		$(TRANSPORT:%=--transport %) $(ROOTLESS_NETWORK:%=--rootless-network %) $(STRICT_FLAG)
 
 down: $(PROGRAM)  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down

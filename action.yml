@@ -23,6 +23,9 @@ inputs:
   runtime:
     description: Container runtime (auto, process, docker or cri).
     default: auto
+  strict:
+    description: If true, the cluster forgives nothing that Kubernetes does not, as with `pybernetes up --strict`.
+    default: "false"
   install_only:
     description: If true, only put pybernetes and kind on the PATH.
     default: "false"
@@ -60,10 +63,12 @@ runs:
         INPUT_KUBECONFIG: ${{ inputs.kubeconfig }}
         INPUT_INSTALL_ONLY: ${{ inputs.install_only }}
         INPUT_KUBERNETES_VERSION: ${{ inputs.kubernetes_version }}
+        INPUT_STRICT: ${{ inputs.strict }}
         PYBERNETES_KIND_RUNTIME: ${{ inputs.runtime }}
       run: |
         source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
         refuse_with_from config= kubernetes_version= install_only=false
+        export_strict
         if [ -n "$INPUT_KUBERNETES_VERSION" ]; then
           export PYBERNETES_KIND_KUBERNETES_VERSION=$INPUT_KUBERNETES_VERSION
         fi

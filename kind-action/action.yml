@@ -49,6 +49,9 @@ inputs:
     default: "false"
   from:
     description: Path of a file from `pybernetes save`. If not empty, the cluster is a copy of it.
+  strict:
+    description: If true, the cluster forgives nothing that Kubernetes does not, as with `pybernetes up --strict`.
+    default: "false"
 
 outputs:
   LOCAL_REGISTRY:

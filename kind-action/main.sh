@@ -142,6 +142,7 @@ create_cluster() {
 check_switches
 refuse_with_from config= node_image= version=v0.31.0 wait=60s verbosity=0 install_only=false
 check_version
+export_strict
 install_once
 echo "$home/bin" >>"$GITHUB_PATH"
 install_kind

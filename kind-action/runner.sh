@@ -76,10 +76,23 @@ refuse_with_from() {
     done
 }
 
+# The input `strict` also holds for each `kind create cluster` of a later step.
+export_strict() {
+    case "${INPUT_STRICT:-false}" in
+        true)
+            export PYBERNETES_KIND_STRICT=true
+            echo PYBERNETES_KIND_STRICT=true >>"$GITHUB_ENV"
+            ;;
+        false) ;;
+        *) fail "strict must be true or false" ;;
+    esac
+}
+
 # Starts a copy under the name and context of a kind cluster. Argument: `env` or `with_sudo`.
 start_copy() {
     local name="kind-${INPUT_CLUSTER_NAME:-kind}" flags=()
     [ "${PYBERNETES_KIND_RUNTIME:-auto}" = auto ] || flags=(--runtime="$PYBERNETES_KIND_RUNTIME")
+    [ "${PYBERNETES_KIND_STRICT:-}" != true ] || flags+=(--strict)
     "$1" "$home/bin/pybernetes" up --from="$INPUT_FROM" --name="$name" --context="$name" \
         --timeout=300 "${flags[@]}" || fail "Cannot start a copy of $INPUT_FROM."
     "$home/bin/kind" export kubeconfig --name="${name#kind-}" --kubeconfig="${INPUT_KUBECONFIG:-}"

@@ -35,7 +35,7 @@ class Runner:
             "RUNNER_TEMP": str(home),
             "PYBERNETES_DATA_DIR": "",
             "XDG_STATE_HOME": "",
-            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT")},
+            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT", "ENV")},
         }
 
     def action(self, entry: str, **inputs: str) -> "subprocess.CompletedProcess[str]":

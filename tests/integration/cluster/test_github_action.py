@@ -129,7 +129,10 @@ def test_the_steps_install_the_package_create_a_cluster_and_then_a_copy(
         assert run("kubectl", "get", "nodes", "-ojsonpath={..kubeletVersion}", env=env) == "v1.37.0"
         (on_miss,) = (each for each in WORKFLOW["jobs"]["test"]["steps"] if "if" in each)
         run_script(f"{on_miss['run']}kind delete cluster", env)
-        run_step(STEPS[-1], inputs | {"from": "prepared.tar", "cluster_name": "copy"}, env)
+        copy_inputs = {"from": "prepared.tar", "cluster_name": "copy", "strict": "true"}
+        run_step(STEPS[-1], inputs | copy_inputs, env)
+        assert "Strict:       yes" in run_script("pybernetes status --name kind-copy", env)
+        assert "PYBERNETES_KIND_STRICT=true" in files["GITHUB_ENV"].read_text()
         script = "kind get clusters; kubectl config current-context; kubectl get cm/prepared -oname"
         assert run_script(script, env).split() == ["copy", "kind-copy", "configmap/prepared"]
     finally:

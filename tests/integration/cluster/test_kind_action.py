@@ -69,7 +69,9 @@ def runner(lab: Lab) -> Iterator[Runner]:
 
 @pytest.mark.quick
 def test_the_scripts_read_every_input_and_repeat_its_default() -> None:
-    scripts = "".join((DIRECTORY / name).read_text() for name in ("main.sh", "post.sh"))
+    scripts = "".join(
+        (DIRECTORY / name).read_text() for name in ("main.sh", "post.sh", "runner.sh")
+    )
     assert set(re.findall(r"\$\{?INPUT_(\w+)", scripts)) == {name.upper() for name in DEFAULTS}
     assert dict(re.findall(r"INPUT_(\w+):=([^}]+)", scripts)) == {
         name.upper(): value for name, value in DEFAULTS.items() if value not in ("", "false")
@@ -147,13 +149,17 @@ def test_with_sudo_kind_loads_an_image_that_the_user_has_built(runner: Runner) -
 def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning(
     runner: Runner,
 ) -> None:
-    result = runner.action("main", version="v0.20.0", kubectl_version="v1.33.0", cluster_name="")
+    result = runner.action(
+        "main", version="v0.20.0", kubectl_version="v1.33.0", cluster_name="", strict="true"
+    )
     assert result.returncode == 0, result.stdout + result.stderr
     for text in ("The default Kubernetes", "Without passwordless sudo", "Cannot download kubectl"):
         assert f"::warning::{text}" in result.stdout
     assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
     assert runner.step("kind version").startswith("kind v0.20.0 pybernetes-")
     assert runner.step("ls .pybernetes/clusters") == "kind-chart-testing\n"
+    assert "::warning::Not strict: " in result.stdout
+    assert "Strict:       yes" in runner.step("pybernetes status --name kind-chart-testing")
     runner.step("pybernetes save prepared.tar --name kind-chart-testing")
     assert runner.action("post").returncode == 0
     runner.start_copy(cluster_name="copy")
@@ -166,6 +172,7 @@ def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning
 def test_an_input_that_cannot_be_honoured_fails_the_job(runner: Runner) -> None:
     for inputs, message in (
         ({"install_only": "yes"}, "install_only must be true or false"),
+        ({"strict": "yes"}, "strict must be true or false"),
         ({"version": "latest"}, "version must be a release of kind"),
         ({"kubectl_version": "v1.34.0"}, "has the wrong checksum"),
         ({"node_image": "kindest/node:v1.30.0"}, "kindest/node:v1.30.0 cannot be emulated"),

@@ -36,6 +36,16 @@ def test_only_the_user_or_a_new_demo_cluster_sets_the_number_of_stores(
     assert re.findall(r"--stores (\S*)", flags) == stores
 
 
+@pytest.mark.parametrize(
+    ("arguments", "flags"),
+    [("up", []), ("demo STRICT=1", ["--strict"]), ("up STRICT=0", ["--no-strict"])],
+)
+def test_strict_is_passed_only_if_it_is_set(arguments: str, flags: list[str]) -> None:
+    env = {"PATH": os.environ["PATH"]}
+    commands = run("make", "--dry-run", "-C", ROOT, *arguments.split(), env=env)
+    assert re.findall(r"--\S*strict", commands) == flags
+
+
 def plan(checkout: Path, *arguments: str) -> str:
     """Return the commands of a target, in a checkout that only has what make itself reads."""
     for name in ("Makefile", "pyproject.toml", "constraints.txt"):
