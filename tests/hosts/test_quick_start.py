@@ -12,9 +12,9 @@ UP, *DEPLOY, FETCH, DOWN = (
 STAND_IN = """
 mkdir -p image/www; cp /bin/busybox image; echo hello >image/www/index.html
 tar -C image -c . |
-    docker import -c 'ENTRYPOINT ["/busybox", "httpd", "-f", "-h", "/www"]' - traefik/whoami
+    docker import -c 'ENTRYPOINT ["/busybox", "httpd", "-f", "-h", "/www"]' - traefik/whoami:v1.10
 """
-HOG = """{"spec": {"containers": [{"name": "hog", "image": "traefik/whoami",
+HOG = """{"spec": {"containers": [{"name": "hog", "image": "traefik/whoami:v1.10",
 "command": ["/busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"],
 "resources": {"limits": {"memory": "32Mi"}}}]}}"""
 FETCH_INGRESS = """
@@ -30,7 +30,7 @@ def passed_checks(vm):
 
 
 def quick_start(vm, up):
-    vm.user("\n".join([up, "pybernetes load traefik/whoami", *DEPLOY]))
+    vm.user("\n".join([up, "pybernetes load traefik/whoami:v1.10", *DEPLOY]))
     assert vm.user(f"eventually {FETCH} --silent --fail") == "hello"
     assert passed_checks(vm) >= {"pod-to-pod", "service", "dns", "api"}
 
@@ -50,7 +50,7 @@ def test_pod_from_an_image_serves_http(vm):
 
 def test_in_docker_pod_serves_http_only_on_loopback(vm):
     vm.user("pybernetes down --purge; docker import /opt/images/python.tar python:3.11-slim")
-    quick_start(vm, UP.replace("--full", "--in-docker"))
+    quick_start(vm, f"{UP} --in-docker")
     vm.user("kubectl create ingress web --rule 'web.localhost/*=web:80'")
     assert vm.user(FETCH_INGRESS) == "hello"
     assert vm.root("ss -Hltn | grep -v ' 127\\.\\|:22 ' || true") == ""
@@ -58,7 +58,7 @@ def test_in_docker_pod_serves_http_only_on_loopback(vm):
 
 def test_a_memory_limit_is_enforced_in_docker(vm):
     vm.user(f"""
-        kubectl run hog --image traefik/whoami --restart Never --overrides '{HOG}'
+        kubectl run hog --image traefik/whoami:v1.10 --restart Never --overrides '{HOG}'
         kubectl wait pod/hog --timeout 240s \\
             --for 'jsonpath={{.status.containerStatuses[0].state.terminated.reason}}=OOMKilled'
     """)

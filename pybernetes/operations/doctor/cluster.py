@@ -15,7 +15,7 @@ from pybernetes.machinery.host_restrictions import USE_FULL
 from .. import status
 from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
 from . import pasting, strict
-from .checks import ERROR, OK, WARNING, Check, check
+from .checks import ERROR, OK, WARNING, Check
 from .findings import NO_DNS
 from .pods import PodError, run_probes
 
@@ -63,10 +63,20 @@ def checks(
     else:
         # Rewrite `kubectl` in each suggested fix, so that it reaches this cluster when pasted.
         kubectl = pasting.kubectl_for(spec)
-        for result in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
-            yield result._replace(fix=pasting.with_kubectl(result.fix, kubectl))
-        ok_message = "connect() to a Service succeeds only if a pod accepts"
-        yield check("connect", strict.connect_restriction(spec), ok_message, WARNING)
+        for check in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
+            yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
+        yield _check_connect(spec)
+
+
+def _check_connect(spec: ClusterSpec) -> Check:
+    """Report whether TCP through a Service behaves like a direct connection."""
+    if restriction := strict.connect_restriction(spec):
+        message = f"{restriction.cause}; the proxy also answers keepalives for a silent peer"
+        return Check("connect", WARNING, message, restriction.fix)
+    message = "a pod's connect() to a Service succeeds only if the Service's pod accepts"
+    if not spec.privileged:  # no host can lift this limit, so it is no warning
+        message += f"; {strict.EARLY_ACCEPT_ON_HOST}"
+    return Check("connect", OK, message)
 
 
 def _stop_command(spec: ClusterSpec, pid: int | None) -> str:

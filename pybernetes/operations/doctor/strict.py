@@ -46,6 +46,8 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
     if early_accept := connect_restriction(spec):
         yield early_accept
+    elif not spec.privileged:
+        yield Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
 
 
 def _why_no_namespaces(spec: ClusterSpec) -> Restriction:
@@ -60,7 +62,7 @@ def _why_no_namespaces(spec: ClusterSpec) -> Restriction:
 
 
 def connect_restriction(spec: ClusterSpec) -> Restriction | None:
-    """Return which clients can connect to a Service before any of its pods has accepted."""
+    """Return why a pod can connect to a Service before any of the Service's pods has accepted."""
     from pybernetes.linux import rootless_network
 
     if spec.privileged:
@@ -69,4 +71,4 @@ def connect_restriction(spec: ClusterSpec) -> Restriction | None:
         return Restriction("pods share the host's network", USE_FULL).with_effect(EARLY_ACCEPT)
     if rootless_network.failure(spec.run):
         return _why_no_namespaces(spec).with_effect(EARLY_ACCEPT)
-    return Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
+    return None

@@ -48,7 +48,7 @@ spec:
       - {name: password, secret: {secretName: password}}
       containers:
       - name: site
-        image: traefik/whoami
+        image: traefik/whoami:v1.10
         imagePullPolicy: Never
         volumeMounts:
         - {name: page, mountPath: /www}
@@ -94,12 +94,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory):
     users = Entry("etc/passwd", b"root:x:0:0::/:/bin/sh\napp:x:101:101::/:/bin/sh\n")
     upper = layer(*marks, users, Entry("www/index.html", b"from the image"))
     server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
-    image.write_bytes(archive("traefik/whoami:latest", busybox(), lower, upper, Cmd=server))
+    image.write_bytes(archive("traefik/whoami:v1.10", busybox(), lower, upper, Cmd=server))
     up, *middle, down = (x.command for x in steps((ROOT / "README.md").read_text(), "quick start"))
     try:
         script = "\n".join([up, f"pybernetes load {image}", *middle])
         output = run("bash", "-ec", f"{{ {script}; }} 2>&1", timeout_s=WAIT_S)
-        assert "Pods have no isolation, resource limits or NetworkPolicies, because" in output
+        assert "Not strict: pods have no isolation, resource limits, NetworkPolicies or" in output
         assert "Warning" not in output
         assert output.endswith("from the image")
         yield LocalCluster.of(load(Path.home() / ".pybernetes"))

@@ -164,7 +164,7 @@ def test_rootless_quick_start_pulls_an_image_and_serves_http(as_user):
     server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
     web = image(busybox(), layer(Entry("www/index.html", b"hello")), Entrypoint=server)
     with as_user.machine.network(), ImageRegistry() as registry:
-        registry.add("traefik/whoami:latest", web)
+        registry.add("traefik/whoami:v1.10", web)
         as_user.machine.env["PYBERNETES_NODEAGENT_REGISTRY_MIRRORS"] = f"docker.io={registry.host}"
         result = as_user("\n".join(start))
     assert result.returncode == 0, result.stderr
@@ -193,6 +193,7 @@ def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
     found = checks(as_user("pybernetes doctor --json"))
     assert (found["service"]["status"], found["dns"]["status"]) == ("ok", "warning")
     assert found["dns"]["fix"].endswith("pybernetes up --full")
+    assert (found["connect"]["status"], found["connect"]["fix"]) == ("warning", found["dns"]["fix"])
 
 
 @pytest.mark.needs("root", "setpriv", "busybox", "kubectl")

@@ -32,7 +32,7 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
     assert len(limits(output)) == len({*limits(output)})
     assert any("connect() from the host" in line for line in limits(output))
     assert all(". Fix: " in line for line in limits(output))
-    assert checks(as_user("pybernetes doctor --json"))["connect"]["status"] == "warning"
+    assert "from the host" in checks(as_user("pybernetes doctor --json"))["connect"]["message"]
     assert "Strict:       yes" in as_user("pybernetes status").stdout
     assert as_user("pybernetes list").stdout.split()[-1] == "yes"
     assert "--no-strict: this cluster is running with --strict; run" in refused("--no-strict")

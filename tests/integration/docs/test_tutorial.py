@@ -3,20 +3,33 @@
 import os
 import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.support.document_steps import steps
+from tests.support.image_layers import Entry, busybox, image, layer
+from tests.support.image_registry import ImageRegistry
 from tests.support.local_cluster import PYBERNETES
 from tests.support.paths import ROOT
 
 MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)
 
 
+@pytest.fixture
+def registry() -> Iterator[str]:
+    """The address of a registry that has a stand-in for the tutorial's image."""
+    server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
+    web = image(busybox(), layer(Entry("www/index.html", b"hello")), Entrypoint=server)
+    with ImageRegistry() as mirror:
+        mirror.add("traefik/whoami:v1.10", web)
+        yield mirror.host
+
+
 @pytest.mark.core
-@pytest.mark.needs("kubectl", "curl")
-def test_tutorial_commands_print_the_documented_output(tmp_path: Path) -> None:
+@pytest.mark.needs("kubectl", "curl", "busybox")
+def test_tutorial_commands_print_the_documented_output(tmp_path: Path, registry: str) -> None:
     """A command for which the page shows no output only has to succeed."""
     text = (ROOT / "docs" / "tutorial.md").read_text()
     for name, manifest in MANIFEST.findall(text):
@@ -29,6 +42,7 @@ def test_tutorial_commands_print_the_documented_output(tmp_path: Path) -> None:
         "KUBECONFIG": str(tmp_path / "none"),
         "KUBECACHEDIR": "cache",
         "no_proxy": "*",
+        "PYBERNETES_NODEAGENT_REGISTRY_MIRRORS": f"docker.io={registry}",
     }
     try:
         bash = ["bash", "-ex", "-o", "pipefail", "-c", script]
