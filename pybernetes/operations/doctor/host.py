@@ -27,6 +27,7 @@ from pybernetes.cluster import (
 from pybernetes.cluster.settings import ISOLATED
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import apparmor
+from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import (
     APPARMOR,
@@ -126,9 +127,9 @@ def _check_firewall(running_spec: ClusterSpec | None, *, is_bridged: bool) -> li
 
 def _check_network_policies(*, up_may_load: bool) -> Check:
     """Check for the kernel module that NetworkPolicies need."""
-    from pybernetes.services.proxy.firewall import host_firewall, pod_network
+    from pybernetes.services.proxy.firewall import host_firewall
 
-    if pod_network.is_bridge_filtered():
+    if is_bridge_filtered():
         return Check("policies", OK, "br_netfilter is loaded")
     if up_may_load:
         with suppress(OSError):  # no modprobe, or no such module

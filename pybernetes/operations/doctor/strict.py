@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, USE_FULL, USE_ROOT, Restriction
 
 PREFIX: Final = "Not strict: "
@@ -29,10 +30,9 @@ def limits(spec: ClusterSpec) -> list[str]:
 
 
 def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
-    # These modules work only on Linux, and are slow to import.
+    # These modules work only on Linux.
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
-    from pybernetes.services.proxy.firewall import pod_network
 
     if not spec.privileged and rootless_network.failure(spec.run):
         lacks = "pods have no isolation, resource limits, NetworkPolicies or private IPs"
@@ -42,7 +42,7 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield no_cgroups.with_effect("CPU and memory limits are not enforced")
     if not spec.privileged and (no_user_ids := host_isolation.user_id_restriction(spec)):
         yield no_user_ids.with_effect("pods have no real user IDs")
-    if not pod_network.is_bridge_filtered():
+    if not is_bridge_filtered():
         yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
     if early_accept := connect_restriction(spec):
         yield early_accept

@@ -17,6 +17,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, is_bridge_filtered
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
@@ -32,7 +33,6 @@ CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
 """The delay after a host firewall change, to batch the changes of a reload."""
-BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 IP_FORWARD_SYSCTL: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CLOSE_WAIT_SYSCTL: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 CLOSE_WAIT_S: Final = 3600
@@ -198,11 +198,6 @@ async def _maintain_sysctls() -> None:
                 log.error("cannot set a sysctl for pod egress", error=str(error))
             last_error = str(error)
         await asyncio.sleep(CHECK_S)
-
-
-def is_bridge_filtered() -> bool:
-    """Return whether the kernel has br_netfilter, which shows pod-to-pod packets to our rules."""
-    return BRIDGE_SYSCTLS.exists()
 
 
 def _load_bridge_filter() -> None:

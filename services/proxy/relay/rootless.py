@@ -13,6 +13,7 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
+from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.rootless_network import (
     NODE_HOST_NUMBER,
     SOCKETS_MAX,
@@ -26,7 +27,6 @@ from ..core.outliers import Outliers
 from ..core.table import LOOPBACK, Backend, Front
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
-from ..firewall.pod_network import is_bridge_filtered
 from .bound import Bound
 from .engine import Engine
 from .sockets import Network, Place

@@ -244,7 +244,9 @@ def check_second_cluster(host):
     failed = host.attempt("up", "--in-docker", "--base-image=base", *arguments)
     assert f"--simulated-config: {config}" in failed.stderr
     config.write_text("{}\n")
-    host.create(*arguments)
+    host.create(*arguments, "--strict")
+    assert (host.status()["strict"], host.status("--name=two")["strict"]) == (False, True)
+    assert "running with --strict" in host.attempt("up", "--name=two", "--no-strict").stderr
     clusters = [
         (each["name"], each["state"], each["api"])
         for each in json.loads(host.run("list", "--json"))

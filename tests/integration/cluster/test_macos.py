@@ -92,6 +92,7 @@ def test_a_cluster_survives_the_loss_of_a_service_and_its_supervisor_and_a_resta
         ("up --runtime fake --ingress 8080,8443", "--ingress"),
         ("up --runtime fake --transport grpcio", "--transport grpcio"),
         ("up --runtime fake --multi-machine", "--multi-machine"),
+        ("up --strict", "running real pods"),
         ("save file", "`pybernetes save`"),
     ],
 )
@@ -100,6 +101,15 @@ def test_what_needs_linux_is_refused_before_anything_is_written(tmp_path, argume
     assert result.stderr.startswith(f"pybernetes: {cause} needs Linux, and this is darwin; ")
     assert result.stderr.endswith("`pybernetes up --in-docker`\n")
     assert (result.returncode, list(tmp_path.iterdir())) == (1, [])
+
+
+def test_a_strict_cluster_has_fake_pods(tmp_path):
+    target = f"--data-dir={tmp_path}"
+    try:
+        output("pybernetes", "up", target, "--runtime=fake", "--strict", f"--owner={os.getpid()}")
+        assert json.loads(output("pybernetes", "status", target, "--json"))["strict"]
+    finally:
+        output("pybernetes", "down", target, "--purge")
 
 
 def test_the_imitation_refuses_linux_in_a_child_with_an_empty_environment(tmp_path):

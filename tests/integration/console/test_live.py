@@ -10,6 +10,7 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.connection import open_connection
 from pybernetes.console.cluster import Cluster as ConsoleCluster
 from pybernetes.console.live import Live, Sources
+from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import AsyncPyb, Cluster, Clusters
@@ -158,6 +159,25 @@ async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
         await view.next_value(
             lambda data: not data["findings"] and data["counts"]["pods"] == healthy
         )
+
+
+async def test_a_forgiven_failure_is_shown_for_the_namespace_service_and_workload(
+    console: Console, pyb: AsyncPyb
+) -> None:
+    await pyb.apply(web(), service())
+    message = "12 connections to Service web would have failed on Kubernetes."
+    subject = {"apiVersion": "v1", "kind": "Service", "namespace": pyb.namespace, "name": "web"}
+    event = {"type": "Warning", "reason": FORGIVEN, "message": message, "involvedObject": subject}
+    await pyb.apply(manifest("v1", "Event", **event))
+    async with console.page() as page:
+        views = [await page.open("health", namespace=pyb.namespace)]
+        for resource in ("services", "deployments.apps"):
+            ref = {"resource": resource, "namespace": pyb.namespace, "name": "web"}
+            views.append(await page.open("relations", **ref))
+        for view in views:
+            await view.next_value(
+                lambda data: [each["summary"] for each in data["findings"]] == [message]
+            )
 
 
 async def test_the_log_of_a_terminated_container_is_read_once(

@@ -16,10 +16,10 @@ from pybernetes.cli.why.connection import Query, explain
 from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import policy_table
+from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.operations import faults
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
-from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
 from pybernetes.testbed import accounts
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app

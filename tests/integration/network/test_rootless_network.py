@@ -17,10 +17,10 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
+from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
-from pybernetes.services.proxy.firewall.pod_network import is_bridge_filtered
 from pybernetes.testing.ports import free_port
 from tests.support import rootless_user
 from tests.support.local_cluster import PYBERNETES, run
