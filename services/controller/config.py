@@ -31,9 +31,14 @@ ALIASES = {
 }
 """The older names that kube-controller-manager still accepts."""
 
-DEFAULT_GRACE_S = 40.0
 KUBERNETES_GRACE_S = 50.0
 """kube-controller-manager's --node-monitor-grace-period since 1.32."""
+
+
+class _Unset(float):
+    """A flag's default, which --strict replaces, unlike the same number on the command line."""
+
+    __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,10 +55,10 @@ class Config(ComponentOptions):
         ("*",), "controllers to run: '*' enables all, 'foo' enables foo, '-foo' disables foo"
     )
     concurrent_syncs: int = option(5, "objects that each controller reconciles concurrently")
-    node_monitor_grace_s: float | None = option(
-        None,
-        "seconds without a heartbeat before a node is marked not ready; if unset, 40, or 50 with"
-        " --strict",
+    node_monitor_grace_s: float = option(
+        _Unset(40.0),
+        "seconds without a heartbeat before a node is marked not ready; --strict makes the"
+        " default 50",
     )
     node_monitor_period_s: float = option(
         5.0,
@@ -122,8 +127,7 @@ class Config(ComponentOptions):
             "horizontal_pod_autoscaler_sync_period_s",
             "vertical_pod_autoscaler_sync_period_s",
         ):
-            value = getattr(self, name)
-            if value is not None and value <= 0:
+            if getattr(self, name) <= 0:
                 raise ValueError(f"{_flag(name)}: must be more than 0")
         for name in (
             "default_toleration_s",
@@ -139,8 +143,8 @@ class Config(ComponentOptions):
     @property
     def heartbeat_grace_s(self) -> float:
         """The value of --node-monitor-grace-s, or its default."""
-        default_s = KUBERNETES_GRACE_S if self.strict else DEFAULT_GRACE_S
-        return self.node_monitor_grace_s or default_s
+        is_unset = isinstance(self.node_monitor_grace_s, _Unset)
+        return KUBERNETES_GRACE_S if is_unset and self.strict else float(self.node_monitor_grace_s)
 
     def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.

@@ -156,8 +156,7 @@ def _convert_value(
         seconds = durations.parse(values[0]) / 1e9  # from nanoseconds
     except ValueError as error:
         raise ValueError(f"{flag_path}: {error}") from error
-    is_float = float in (field.type, *get_args(field.type))
-    return str(seconds if is_float else int(seconds))
+    return str(seconds if field.type is float else int(seconds))
 
 
 def _check_controller(flag_path: str, entry: str, config_class: Any, warn: Warn) -> bool:

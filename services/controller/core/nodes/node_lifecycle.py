@@ -2,8 +2,8 @@
 
 The NoExecute taints evict the pods (`taint_eviction.py`). They are withheld while no node is ready,
 and for one grace period afterwards, while the other nodes reconnect.
-Source: Kubernetes pkg/controller/nodelifecycle. Differs: zones are ignored, so NoExecute taints are
-neither rate-limited nor withheld while most of a zone is down.
+Source: Kubernetes pkg/controller/nodelifecycle. Differs: only in a strict cluster are NoExecute
+taints rate-limited, and withheld while most of a zone is down (`zones.py`).
 """
 
 from collections.abc import Iterator
@@ -58,6 +58,8 @@ class Observed:
     """Since when the cluster has had a ready node; None if it has none."""
     recovery_s: float = 0
     """How long the other nodes may take to reconnect after the first one has."""
+    turn_at: datetime | None = _MIN_TIME
+    """When the node's zone allows its next NoExecute taint; None while it allows none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +160,19 @@ def _no_execute_allowed_at(observed: Observed) -> datetime | None:
         # Keep the taint. Removing it and adding it again after a restart of the controller would
         # restart the pods' `tolerationSeconds`.
         return observed.now
-    return observed.any_ready_since + timedelta(seconds=observed.recovery_s)
+    if observed.turn_at is None:
+        return None
+    return max(observed.turn_at, observed.any_ready_since + timedelta(seconds=observed.recovery_s))
+
+
+def awaits_no_execute_taint(observed: Observed) -> bool:
+    """Whether only the pace of the node's zone can still hold back its NoExecute taint."""
+    node = observed.node
+    is_down = _condition_status(node, "Ready") in _READINESS_TAINTS
+    if not is_down or _no_execute_taint(node) is not None:
+        return False
+    allowed_at = _no_execute_allowed_at(observed)
+    return allowed_at is not None and allowed_at <= observed.now
 
 
 def _no_execute_taint(node: Node) -> Taint | None:

@@ -20,6 +20,7 @@ from pybernetes.machinery.conditions import is_ready
 from ...caches import NODE_LEASES
 from ...config import Config
 from ...core.nodes import node_lifecycle
+from ...core.nodes.zones import EXCLUDE_DISRUPTION, Zones
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .reachability import ProbingLoop, Reachability
@@ -29,9 +30,6 @@ NODE_WORKERS = 32
 
 STARTUP_GRACE_S = 60
 """The grace period for a new node's first Lease. Source: --node-startup-grace-period."""
-
-EXCLUDE_DISRUPTION = "node.kubernetes.io/exclude-disruption"
-"""Label of nodes that do not count when deciding whether all nodes are down."""
 
 
 def node_lifecycle_controller(context: ControllerContext, config: Config) -> Loop:
@@ -58,6 +56,7 @@ class _Monitor:
         self._counted_not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
         """When the last outage of all nodes ended; None during one."""
+        self._zones = Zones() if config.strict else None
         self.reachability = Reachability(context, config)
         caches = context.caches
         self.controller: Controller[str, node_lifecycle.Observation] = context.controller(
@@ -104,6 +103,8 @@ class _Monitor:
         if is_suspect and await self._may_be_alive(name, lease):
             self._heartbeat_times[name] = now
             return replace(observed, heartbeat_at=now)
+        if self._zones is not None and node_lifecycle.awaits_no_execute_taint(observed):
+            return replace(observed, turn_at=self._zones.take_turn(node, now))
         return observed
 
     async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:
@@ -140,7 +141,7 @@ class _Monitor:
         self.controller.queue.add(name)
 
     def _track_readiness(self, name: str, new: Node | None) -> None:
-        """Record a node's readiness; if an outage begins or ends, requeue the unready nodes."""
+        """Record a node's readiness; if the pace of evictions changes, requeue unready nodes."""
         for names in (self._not_ready, self._counted_ready, self._counted_not_ready):
             names.discard(name)
         if new is not None and not is_ready(new):
@@ -152,6 +153,8 @@ class _Monitor:
         was_outage = self._any_ready_since is None
         if is_outage != was_outage:
             self._any_ready_since = None if is_outage else self._context.clock.now()
+        has_new_pace = self._zones is not None and self._zones.update(name, new)
+        if is_outage != was_outage or has_new_pace:
             for unready_name in self._not_ready:
                 self.controller.queue.add(unready_name)
 

@@ -34,6 +34,6 @@ def test_only_a_strict_cluster_has_the_timeouts_of_kubernetes(tmp_path, strict, 
 
 def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
     spec = spec_of(tmp_path, strict=True)
-    environ = dict(zip(VARIABLES, ("9", "3"), strict=True))
-    assert timeouts(spec, environ) == (9, 3)
+    environ = dict(zip(VARIABLES, ("40", "3"), strict=True))
+    assert timeouts(spec, environ) == (40, 3)
     assert launch.overridden(spec, environ) == []

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, well_known
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.nodes import pod_gc, ttl
 from tests.support.simulated_cluster.manifests import pod, ready
@@ -206,3 +206,48 @@ def test_the_ttl_annotation_follows_the_size_of_the_cluster(start):
     for number in range(14):
         cluster.delete(Node, f"{number}")
     assert ttls() == {"0"}
+
+
+def evicting(cluster):
+    names = [node.metadata.name for node in cluster.all(Node)]
+    return [name for name in names if "NoExecute" in effects(cluster, name)]
+
+
+def test_a_strict_cluster_taints_one_dead_node_every_ten_seconds(start):
+    cluster = start("node-lifecycle", strict=True)
+    for name in "abcd":
+        cluster.put(Node, name, status=ready())
+    renew(cluster, *"abcd", times=7)
+    renew(cluster, *"cd", times=3)
+    cluster.wait(9)
+    assert effects(cluster, "a") == []  # 49 s after its last heartbeat
+    cluster.wait(2)
+    assert len(evicting(cluster)) == 1
+    cluster.wait(8)
+    assert len(evicting(cluster)) == 1
+    cluster.wait(2)
+    assert evicting(cluster) == ["a", "b"]
+
+
+@pytest.mark.parametrize(("strict", "count"), [(False, 3), (True, 1)])
+def test_a_strict_cluster_stops_evicting_while_most_nodes_are_down(start, strict, count):
+    cluster = start("node-lifecycle", strict=strict)
+    for name in "abcd":
+        cluster.put(Node, name, status=ready())
+    renew(cluster, *"abcd", times=7)
+    cluster.edit(Node, "a", status=ready(False))
+    renew(cluster, "d", times=20)
+    assert len(evicting(cluster)) == count
+    cluster.edit(Node, "c", status=ready())
+    renew(cluster, *"cd", times=2)
+    assert evicting(cluster) == ["a", "b"]
+
+
+def test_the_pods_of_a_zone_that_is_completely_down_leave_a_strict_cluster_too(start):
+    cluster = start("node-lifecycle", strict=True)
+    for name, zone in zip("abcd", "xxxy", strict=True):
+        cluster.put(
+            Node, name, status=ready(), metadata={"name": name, "labels": {well_known.ZONE: zone}}
+        )
+    renew(cluster, "d", times=12)
+    assert evicting(cluster) == ["a", "b", "c"]
