@@ -30,6 +30,7 @@ from pybernetes.machinery.errors import (
     Unauthorized,
     Unavailable,
 )
+from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import BoundedCache, memoized, size_of
 from pybernetes.schema.scheme import ResourceType
@@ -104,7 +105,11 @@ class Handler:
         authorizers: Authorizers,
         auditor: "Auditor | None" = None,
         flow_control: FlowControl | None = None,
+        *,
+        body_hides_query: bool = False,
     ) -> None:
+        """With `body_hides_query`, a DELETE that has a body ignores the options in its query."""
+        self._body_hides_query = body_hides_query
         self._operations = operations
         self._documents = documents
         self._openid = openid
@@ -365,29 +370,29 @@ class Handler:
 
     async def _delete(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
-        query = request.query
+        body = await request.read()
+        is_dry_run, options = self._delete_query(request, body)
         written = await self._operations.delete(
-            target,
-            await request.read(),
-            request_options.is_dry_run(request),
-            request_options.delete_options_of(query),
-            request_options.media_type(request),
+            target, body, is_dry_run, options, request_options.media_type(request)
         )
         return _write_response(renderer, written)
 
     async def _deletecollection(self, target: Target, request: Request) -> Response:
         _require_namespace(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL_LIST)
-        query = request.query
+        selectors = request_options.selectors(request.query)
+        body = await request.read()
+        is_dry_run, options = self._delete_query(request, body)
         list_result = await self._operations.delete_collection(
-            target,
-            request_options.selectors(query),
-            await request.read(),
-            request_options.is_dry_run(request),
-            request_options.delete_options_of(query),
-            request_options.media_type(request),
+            target, selectors, body, is_dry_run, options, request_options.media_type(request)
         )
         return _with_no_cache(await renderer.render_list(list_result))
+
+    def _delete_query(self, request: Request, body: bytes) -> tuple[bool, Json]:
+        """Return whether a DELETE's query asks for a dry run, and its other DeleteOptions."""
+        if body and self._body_hides_query:
+            return False, {}
+        return request_options.is_dry_run(request), request_options.delete_options_of(request.query)
 
     def _renderer(
         self, target: Target, request: Request, *allowed_conversions: str, streams: bool = False
