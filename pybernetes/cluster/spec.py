@@ -105,8 +105,13 @@ class ClusterSpec(ClusterSettings):
     @property
     def release(self) -> releases.Release:
         """The emulated release with its feature gates. Raises ValueError."""
-        gates = tuple(gate for gate in self.feature_gates.split(",") if gate)
-        return releases.parse(self.kubernetes_version, gates)
+        return releases.parse(self.kubernetes_version, self._gates)
+
+    @property
+    def _gates(self) -> tuple[str, ...]:
+        """The feature gates to set, as NAME=VALUE. Of two entries for a gate, the later counts."""
+        implied = releases.upstream_defaults(self.kubernetes_version) if self.strict else ()
+        return (*implied, *filter(None, self.feature_gates.split(",")))
 
     @property
     def release_settings(self) -> dict[str, str]:
@@ -114,8 +119,8 @@ class ClusterSpec(ClusterSettings):
         flags = {}
         if self.kubernetes_version not in ("", releases.DEFAULT.name):
             flags["emulated-version"] = self.kubernetes_version
-        if self.feature_gates:
-            flags["feature-gates"] = self.feature_gates
+        if gates := self._gates:
+            flags["feature-gates"] = ",".join(gates)
         return flags
 
     @property

@@ -184,6 +184,18 @@ def parse(version: str = "", feature_gates: Sequence[str] = ()) -> Release:
     return _interned(Release(minor, tuple(switched)))
 
 
+def upstream_defaults(version: str) -> tuple[str, ...]:
+    """Return the settings that turn off the gates that are on here, but off in Kubernetes.
+
+    Raises ValueError.
+    """
+    minor = minor_of(version)
+    gates = ["ContainerStopSignals=false"] if minor >= 36 else []
+    if minor == 36:
+        gates.append("MaxUnavailableStatefulSet=false")
+    return tuple(gates)
+
+
 @cache
 def _interned(release: Release) -> Release:
     """Return the first instance seen of equal releases, so that they share cached properties."""

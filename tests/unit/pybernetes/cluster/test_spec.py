@@ -8,6 +8,7 @@ import pytest
 from pybernetes.cluster.plan import listeners, processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
 from pybernetes.cluster.validation import validate
+from pybernetes.machinery import releases
 
 
 def spec(directory: Path = Path("/data"), **changes: object) -> ClusterSpec:
@@ -140,3 +141,21 @@ def test_kubeconfig_emptied_by_kind_does_not_block_data_dir_reuse(tmp_path: Path
     (tmp_path / "kubeconfig").write_text("clusters: [{cluster: {server: https://a}}]\n")
     with pytest.raises(ClusterError, match="contains kubeconfig"):
         load(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("version", "gates", "switched"),
+    [
+        ("1.34", "", ()),
+        ("", "", (("ContainerStopSignals", False), ("MaxUnavailableStatefulSet", False))),
+        ("", "ContainerStopSignals=true", (("MaxUnavailableStatefulSet", False),)),
+        ("1.37", "", (("ContainerStopSignals", False),)),
+    ],
+)
+def test_a_strict_cluster_turns_off_the_gates_that_kubernetes_has_off(
+    tmp_path, version, gates, switched
+):
+    spec = ClusterSpec(tmp_path, strict=True, kubernetes_version=version, feature_gates=gates)
+    assert spec.release.switched == switched
+    passed = filter(None, spec.release_settings.get("feature-gates", "").split(","))
+    assert releases.parse(version, [*passed]) == spec.release
