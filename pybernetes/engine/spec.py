@@ -116,6 +116,8 @@ class Spec(NamedTuple):
     read_only_root: bool = False
     volumes: Sequence[str] = ()
     """Directories that the image declares; they are writable even with a read-only root."""
+    volumes_cover_mounts: bool = False
+    """Whether such a directory shows the image's files even inside a mount. Needs namespaces."""
     mounts: Sequence[Mount] = ()
     files: Mapping[str, str] = {}
     """The texts of files to create, by path."""

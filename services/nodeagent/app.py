@@ -246,7 +246,8 @@ def _build_pod_parts(
     actions = _build_actions(shared, references, freezer, gate)
     actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, shared.clock, tasks, extension)
-    _connect_dependencies(actions, sources, client, informers, manager.on_dependency_change)
+    sources.on_change = manager.on_source_change
+    _connect_dependencies(actions, client, informers, manager.on_dependency_change)
     plugins = Plugins(
         config, {csi.TYPE: actions.volumes.drivers, dra.TYPE: actions.devices.drivers}
     )
@@ -280,6 +281,7 @@ def _build_actions(
         groups=shared.groups,
         policies=gate,
         backoff=Backoff(max_s=backoff_max_s),
+        resync_s=shared.settings.resync_s(with_jitter=config.strict),
         seccomp_default=shared.settings.seccomp_default,
     )
 
@@ -356,7 +358,6 @@ def _with_simulator(
 
 def _connect_dependencies(
     actions: PodActions,
-    sources: Sources,
     client: ObjectsClient,
     informers: Informers,
     on_change: Callable[[str], None],
@@ -365,7 +366,6 @@ def _connect_dependencies(
 
     Two such parts are created here, unless the emulated Kubernetes release lacks their feature.
     """
-    sources.on_change = on_change
     actions.volumes.on_change = on_change
     actions.devices.on_change = on_change
     config = actions.config

@@ -20,7 +20,7 @@ from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.timers import MovableClock
 from pybernetes.services.nodeagent import boundaries
-from pybernetes.services.nodeagent.pods import actions as pod_actions
+from pybernetes.services.nodeagent.pods import hooks
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from pybernetes.services.nodeagent.runtime.fake import FakeExec, FakeRuntime, Program, World
 from pybernetes.services.nodeagent.runtime.protocol import StartError
@@ -149,7 +149,7 @@ class Node(PodBench):
 @pytest.mark.core
 @pytest.mark.parametrize("seed", range(20))
 async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, monkeypatch, seed):
-    monkeypatch.setattr(pod_actions, "HOOK_RETRIES_MAX", FAULTS_MAX)
+    monkeypatch.setattr(hooks, "HOOK_RETRIES_MAX", FAULTS_MAX)
     rng = random.Random(seed)
     faults = Faults(rng, rng.choice([0.05, 0.15, 0.3]))
     async with FakeObjects(ids=SystemIds()) as api:

@@ -106,7 +106,9 @@ def container(name: str, script: str, **more: Any) -> Json:
 
 
 @asynccontextmanager
-async def running(directory: Path, network: str, runtime: str) -> AsyncIterator[PodBench]:
+async def running(
+    directory: Path, network: str, runtime: str, **flags: Any
+) -> AsyncIterator[PodBench]:
     """Run a node agent for the duration of the context, then clean up the node."""
     async with FakeObjects(ids=SystemIds()) as api:
         config = replace(
@@ -114,6 +116,7 @@ async def running(directory: Path, network: str, runtime: str) -> AsyncIterator[
             apiserver=api.target,
             pod_manifest_path=directory / "manifests",
             listen=f"127.0.0.1:{free_port()}",
+            **flags,
         )
         stop = asyncio.Event()
         serving = asyncio.ensure_future(serve(start, config, stop))

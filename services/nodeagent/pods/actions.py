@@ -9,25 +9,25 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
+from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules.node_selectors import pod_selects
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
-from ..boundaries import contain_errors, run_with_retries
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
 from ..core.node.features import as_supported
+from ..core.node.settings import SYNC_FREQUENCY_S
 from ..core.pods import environment as env
-from ..core.pods.admission import needs_affinity_check
+from ..core.pods import forgiven
+from ..core.pods.capabilities import as_in_containerd
 from ..core.pods.events import field_path_of
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import has_strict_groups, identity_of
@@ -41,7 +41,7 @@ from ..core.pods.resize import (
 )
 from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, should_restart
-from ..core.pods.security import is_privileged, security_of
+from ..core.pods.security import Security, is_privileged, security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
 from ..core.volumes.ephemeral import all_containers, target_of
@@ -51,13 +51,12 @@ from ..runtime.protocol import (
     BoundMount,
     ContainerConfig,
     ContainerRuntime,
-    Rejected,
     SandboxConfig,
     StartError,
 )
 from ..volumes import files
 from ..volumes.pods import PodVolumes
-from . import env_files, hooks, mount_points, resolv_conf, termination
+from . import env_files, hooks, mount_points, placement, resolv_conf, termination
 from .addresses import AddressPool
 from .policy_gate import PolicyGate
 from .prober import Prober
@@ -69,8 +68,6 @@ if TYPE_CHECKING:
 HOSTS = Path("/etc/hosts")
 GRACE_MIN_S = 2.0
 """Minimum time between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
-HOOK_RETRIES_MAX = 9
-"""Retries of a hook that the node cannot run: about 30 s. Differs: the kubelet has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +85,8 @@ class PodActions:
     groups: PodGroups  # the pods' cgroups
     backoff: Backoff = Backoff()
     """The initial and maximum restart backoff."""
+    resync_s: float = SYNC_FREQUENCY_S
+    """The resync interval for changes without events, such as aging tokens and CSI republishing."""
     seccomp_default: bool = False
     policies: PolicyGate | None = None  # delays a new pod until its NetworkPolicies apply
     simulator: "Simulator | None" = None
@@ -111,7 +110,7 @@ class PodActions:
         """
         uid = pod.metadata.uid
         spec = pod.spec
-        await self._check_affinity(pod)
+        await placement.check_node(pod, self.config, self.references)
         await self.devices.allocate(pod)
         try:
             await self.devices.prepare(pod)
@@ -160,14 +159,6 @@ class PodActions:
             )
         )
 
-    async def _check_affinity(self, pod: Pod) -> None:
-        """Raise Rejected if a pod that has bypassed the scheduler selects other nodes."""
-        if needs_affinity_check(pod):
-            node = (await self.references.node(self.config.node_name)).metadata
-            if not pod_selects(pod.spec, node.name, node.labels):
-                text = "node(s) didn't match Pod's node affinity/selector"
-                raise Rejected(f"Predicate NodeAffinity failed: {text}", "NodeAffinity")
-
     async def _resolve_handler(self, runtime_class: str | None) -> str:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
@@ -189,6 +180,10 @@ class PodActions:
         Kubernetes: `startContainer`.
         """
         references = await self.references.read(pod, fresh=step.attempt == 0)
+        if step.attempt == 0:
+            pvs = references.persistent_volumes.values()
+            for message in await placement.check_volumes(pvs, self.config, self.references):
+                self.event(pod, "", "Warning", FORGIVEN, message)
         try:
             await self._create_and_start(pod, step, references, ip)
         except StartError as error:
@@ -288,10 +283,21 @@ class PodActions:
             target=target,
             limits=limits_of(effective, _container_named(effective, container.name)),
             oom_score=oom_score(pod, container, self.groups.capacity_bytes),
-            security=security_of(pod, container, seccomp_default=self.seccomp_default),
+            security=self._security(pod, container, attempt),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
             log_link=log_links.link_of(self.config.data_dir, pod.metadata, container.name, attempt),
         )
+
+    def _security(self, pod: Pod, container: Container, attempt: int) -> Security:
+        """Return a container's security settings, and report those that are forgiven."""
+        security = security_of(pod, container, seccomp_default=self.seccomp_default)
+        if self.config.strict:
+            return as_in_containerd(security)
+        # A CRI runtime interprets the names itself, and a privileged container has all anyway.
+        if attempt == 0 and self.runtime.name != "cri" and not security.privileged:
+            for message in forgiven.prefixed_capabilities(security.add):
+                self.event(pod, container.name, "Warning", FORGIVEN, message)
+        return security
 
     def _image_config(
         self, pod: Pod, container: Container, references: env.References
@@ -432,40 +438,12 @@ class PodActions:
     async def _run_hook(
         self, pod: Pod, container: Container, hook_name: str, hook: LifecycleHandler, ip: str
     ) -> bool:
-        """Run a hook; return whether it succeeded. One that the node could not run is retried."""
+        def warn(container_name: str, reason: str, message: str) -> None:
+            self.event(pod, container_name, "Warning", reason, message)
 
-        def emit(reason: str, message: str) -> None:
-            self.event(pod, "", "Warning", reason, message)
-
-        errors: list[str] = []
-        run_once = partial(
-            hooks.perform,
-            self.prober,
-            uid=pod.metadata.uid,
-            container=container,
-            hook=hook,
-            ip=ip,
-            emit=emit,
+        return await hooks.run(
+            self.prober, pod=pod, container=container, name=hook_name, hook=hook, ip=ip, warn=warn
         )
-
-        def on_error(text: str) -> None:
-            errors.append(text)
-            message = f"{hook_name} could not be run, will retry: {text}"
-            self.event(pod, container.name, "Warning", f"Failed{hook_name}", message)
-
-        async def perform() -> bool:
-            if len(errors) < HOOK_RETRIES_MAX:
-                return await run_once()
-            # This is the last attempt, so an error counts as the hook's failure.
-            with contain_errors("hook", pod=pod.metadata.name):
-                return await run_once()
-            return False
-
-        # `passing=()` lets no error through: each one goes to `on_error`, and is retried.
-        if await run_with_retries("hook", perform, on_error, passing=(), pod=pod.metadata.name):
-            return True
-        self.event(pod, container.name, "Warning", f"Failed{hook_name}", f"{hook_name} failed")
-        return False
 
     def event(self, pod: Pod, container_name: str, type_: str, reason: str, text: str) -> None:
         """Emit an event for a container, or for the pod if `container_name` is empty."""

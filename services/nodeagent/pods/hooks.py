@@ -5,18 +5,67 @@ Source: kubelet, pkg/kubelet/lifecycle/handlers.go.
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
-from pybernetes.api.core_v1 import Container, HTTPGetAction, LifecycleHandler
+from pybernetes.api.core_v1 import Container, HTTPGetAction, LifecycleHandler, Pod
 from pybernetes.logs import get_logger
 
+from ..boundaries import contain_errors, run_with_retries
 from . import http_probe
 from .prober import Prober, UnknownPort, port_number
 
 FALLBACK = "LifecycleHTTPFallback"
+HOOK_RETRIES_MAX = 9
+"""Retries of a hook that the node cannot run: about 30 s. Differs: the kubelet has none."""
 
 log = get_logger("hooks")
+
+
+async def run(
+    prober: Prober,
+    *,
+    pod: Pod,
+    container: Container,
+    name: str,
+    hook: LifecycleHandler,
+    ip: str,
+    warn: Callable[[str, str, str], None],
+) -> bool:
+    """Run a hook; return whether it succeeded. One that the node could not run is retried.
+
+    `name` is PostStartHook or PreStopHook. `warn(container_name, reason, message)` records an
+    event, which is about the pod if the container's name is empty.
+    """
+    errors: list[str] = []
+    run_once = partial(
+        perform,
+        prober,
+        uid=pod.metadata.uid,
+        container=container,
+        hook=hook,
+        ip=ip,
+        emit=partial(warn, ""),
+    )
+
+    def on_error(text: str) -> None:
+        errors.append(text)
+        warn(container.name, f"Failed{name}", f"{name} could not be run, will retry: {text}")
+
+    async def attempt() -> bool:
+        if len(errors) < HOOK_RETRIES_MAX:
+            return await run_once()
+        # This is the last attempt, so an error counts as the hook's failure.
+        with contain_errors("hook", pod=pod.metadata.name):
+            return await run_once()
+        return False
+
+    # `passing=()` lets no error through: each one goes to `on_error`, and is retried.
+    if await run_with_retries("hook", attempt, on_error, passing=(), pod=pod.metadata.name):
+        return True
+    warn(container.name, f"Failed{name}", f"{name} failed")
+    return False
 
 
 async def perform(

@@ -227,6 +227,15 @@ class PodManager:
         if worker is not None:
             worker.retry_now()
 
+    def on_source_change(self, uid: str) -> None:
+        """Notify a pod's worker that one of its ConfigMaps or Secrets has changed.
+
+        On a strict node, as with a kubelet, a running pod sees the change only at its next sync.
+        """
+        worker = self._workers.get(uid)
+        if worker is not None and not (self._actions.config.strict and worker.has_started_all):
+            worker.retry_now()
+
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
         """Return the latest state of a pod of this node, or None. An empty `uid` matches any."""
         for worker in self._workers.values():

@@ -18,10 +18,13 @@ from functools import partial
 from pybernetes.api.core_v1 import Container, Pod, Probe
 from pybernetes.client.events import EventRecorder
 from pybernetes.component import timers
+from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.pod_resources import is_sidecar
 
 from ..boundaries import contain_errors
+from ..core.pods import forgiven
+from ..core.pods.events import field_path_of
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import RELIST_S, Health, Kind, Verdict, health, initial_verdict, probes_of
 from .prober import Prober, probe_loop
@@ -92,6 +95,7 @@ class PodProbes:
             starts = (run.started_at for runs in observed.runs.values() for run in runs)
             self._first_started_at = min(starts, default=None)
         running = {run.name: run for run in observed.running()}
+        self._report_early_crashes(pod, observed)
         for name in [name for name in self._states if name not in running]:
             self._stop_probes(name)
         by_container: dict[str, Health] = {}
@@ -118,6 +122,16 @@ class PodProbes:
                 probed, ready=probed.ready and not state.is_starting
             )
         return by_container
+
+    def _report_early_crashes(self, pod: Pod, observed: Observed) -> None:
+        """Record an event for each run that has ended during its startup check."""
+        for name, state in self._states.items():
+            if not state.is_starting:
+                continue
+            for run in observed.runs.get(name, ()):
+                if run.id == state.run_id and (message := forgiven.early_crash(pod, run)):
+                    path = field_path_of(pod.spec, name)
+                    self._recorder.event(pod, "Warning", FORGIVEN, message, field_path=path)
 
     def _trigger_readiness_probe(self, state: _ProbeState) -> None:
         """Ask for an extra readiness probe, as a kubelet does in each sync of an unready pod."""

@@ -35,7 +35,14 @@ from ..core.pods.plan import (
     log_fields,
 )
 from ..core.pods.resize import with_effective_resources
-from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
+from ..core.pods.restarts import (
+    KUBELET_PULL_RETRY,
+    PULL_FAILED,
+    QUICK_RETRY,
+    Backoff,
+    Failure,
+    next_failure,
+)
 from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
@@ -64,6 +71,7 @@ class StepRunner:
         self._clock = clock
         self._latest_pod = latest_pod
         self._metrics = actions.prober.counts
+        self._pull_retry = KUBELET_PULL_RETRY if actions.config.strict else QUICK_RETRY
 
     @property
     def _pod(self) -> Pod:
@@ -86,6 +94,13 @@ class StepRunner:
                 self._log(step)
                 with self._metrics.track_operation(OPERATIONS[type(step)]):
                     await self._perform_step(step, observed)
+
+    def forget_failures(self) -> None:
+        """Allow failed steps again at once. Like a kubelet, a strict node keeps a pull back-off."""
+        keeps_pulls = self._actions.config.strict
+        for name, failure in list(self.failures.items()):
+            if not (keeps_pulls and failure.reason == PULL_FAILED):
+                del self.failures[name]
 
     async def release_network(self) -> None:
         """Release a terminal pod's resources, and record whether that succeeded."""
@@ -174,7 +189,8 @@ class StepRunner:
         now = self._clock.now()
         containers = all_containers(self._pod)
         image = next((container.image for container in containers if container.name == name), "")
-        self.failures[name] = next_failure(previous, error.reason, str(error), now, image)
+        retry = self._pull_retry if error.reason == PULL_FAILED else QUICK_RETRY
+        self.failures[name] = next_failure(previous, error.reason, str(error), now, image, retry)
         self._emit_failure_event(name, error)
 
     def _emit_failure_event(self, name: str, error: StartError) -> None:

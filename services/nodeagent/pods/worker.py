@@ -64,8 +64,6 @@ RETRY_INITIAL_S = 1.0
 RETRY_MAX_S = 60.0
 INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
-VOLUMES_REFRESH_S = 60.0
-"""Resync interval for changes without events: aging tokens and CSI republishing."""
 TERMINAL_RESYNC_S = 600.0
 """Resync interval of a terminal pod. It needs no refresh, and a CI cluster keeps hundreds."""
 RESYNC_TICK_S = 10.0
@@ -191,8 +189,13 @@ class PodWorker:
 
     def retry_now(self) -> None:
         """Retry failed starts, because an object that the pod references has changed."""
-        self._steps.failures.clear()
+        self._steps.forget_failures()
         self._sync_requested.set()
+
+    @property
+    def has_started_all(self) -> bool:
+        """Whether the pod runs, and no step waits for a retry."""
+        return self._pod.status.phase == "Running" and not self._steps.failures
 
     def poke(self) -> None:
         """Request a sync, for example after a container or probe state change."""
@@ -271,11 +274,11 @@ class PodWorker:
         recheck_at = min(filter(None, times), default=None)
         if recheck_at is None:
             is_kept_terminal = is_terminal(self._pod) and not _has_deletion_timestamp(self._pod)
-            resync_s = TERMINAL_RESYNC_S if is_kept_terminal else VOLUMES_REFRESH_S
-            earliest_s = resync_s - RESYNC_TICK_S
-            return earliest_s + until_tick_s(RESYNC_TICK_S)
+            resync_s = TERMINAL_RESYNC_S if is_kept_terminal else self._actions.resync_s
+            tick_s = min(RESYNC_TICK_S, resync_s / 2)
+            return resync_s - tick_s + until_tick_s(tick_s)
         remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
-        return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
+        return max(0.001, min(self._actions.resync_s, remaining_s))
 
     async def _try_sync(self) -> Plan | None:
         """Sync once, and return the plan; None to sync again at once.

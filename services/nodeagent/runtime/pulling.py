@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
+from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.engine.core.logins import Login, key_of, matching
 from pybernetes.engine.core.mirrors import mirrors_of
 from pybernetes.engine.core.references import Reference, is_loaded
@@ -17,6 +18,7 @@ from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.formats.platforms import architecture_mismatch
 
 from ..core.images.sources import mirrors
+from ..core.pods import forgiven
 from ..core.pods.observed import Image
 from .protocol import ContainerConfig, EmitEvent, StartError
 
@@ -45,12 +47,21 @@ class ImageStore(Protocol):
 class Pulls:
     """Decides when a node pulls an image, and with which credentials."""
 
-    def __init__(self, docker_login: Path | None, ignored_mirrors: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        docker_login: Path | None,
+        ignored_mirrors: Sequence[str] = (),
+        *,
+        may_skip: bool = True,
+    ) -> None:
         """`docker_login` locates the node's own Docker credentials, if they are to be used.
 
         `ignored_mirrors` is the value of --registry-mirrors if an external container engine does
         the pulls. Such an engine does not use these mirrors, so they only cause a warning.
+
+        Without `may_skip`, `imagePullPolicy: Always` asks the registry for every image.
         """
+        self._may_skip = may_skip
         self._ignored_mirrors = mirrors(ignored_mirrors)
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
         self._pulls_by_digest: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
@@ -67,6 +78,8 @@ class Pulls:
         if image is not None and (policy != "Always" or self._can_skip_pull(store, config, image)):
             present_message = "already present on machine and can be accessed by the pod"
             emit("Pulled", f"Container image {quoted_image} {present_message}")
+            if policy == "Always" and config.attempt == 0 and not reference_of(config.image).digest:
+                emit(FORGIVEN, forgiven.unpulled_image(config.image))
             return image
         if policy == "Never":
             text = f"Container image {quoted_image} is not present with pull policy of Never"
@@ -97,6 +110,8 @@ class Pulls:
         holds for an image named by digest, if the pod may access it: either the store has checked
         that, or the pod has all the credentials of an earlier pull.
         """
+        if not self._may_skip:
+            return False
         reference = reference_of(config.image)
         if not reference.digest:
             return is_loaded(reference, image.names)

@@ -9,6 +9,7 @@ Needs the requirements `root` and `kubelet`, and `coredns` for kind's network. T
 must be short enough for the kubelet's sockets, which pytest's `tmp_path` is not.
 """
 
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +28,11 @@ from .api import NAMESPACE, local_request
 from .kubernetes_machine import NODE, SERVICE_CIDR, KubernetesMachine, programs
 from .lab import Lab, Machine
 
+KUBELET_CONFIGURATION = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "evictionHard": {},  # the host's disk may be fuller than a kubelet's defaults allow
+}
 PODS_MAX = 250
 """The reference's node has one /24 for its pods."""
 
@@ -68,17 +74,29 @@ class Ours(Side):
     """Pybernetes with these flags of `up`. It emulates the reference's release.
 
     A rootless cluster belongs to a user with subordinate IDs. `bin` selects another installation.
+    `kubelet` has fields for the node's KubeletConfiguration.
     """
 
-    def __init__(self, *flags: str, is_rootless: bool = False, bin: Path | None = None) -> None:
+    def __init__(
+        self,
+        *flags: str,
+        is_rootless: bool = False,
+        bin: Path | None = None,
+        kubelet: Mapping[str, object] | None = None,
+    ) -> None:
         self.is_rootless = is_rootless
         self._flags = flags
         self._bin = bin
+        self._kubelet_fields = kubelet
         self._prefix: Sequence[str] = ()
 
     def install(self, lab: Lab, name: str, stack: ExitStack) -> None:
         self.machine = lab.add(name)
         self.machine.bin = self._bin or self.machine.bin
+        if self._kubelet_fields:
+            file = self.machine.directory / "kubelet.json"
+            file.write_text(json.dumps({**KUBELET_CONFIGURATION, **self._kubelet_fields}))
+            self.machine.env["PYBERNETES_NODEAGENT_CONFIG"] = str(file)
         if not self.is_rootless:
             return
         user = stack.enter_context(rootless_user())

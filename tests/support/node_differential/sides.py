@@ -19,6 +19,7 @@ from .histories import Json
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 SYNC_S = 5
 """A kubelet leaves updates of volumes, deadlines and retries to a periodic sync."""
+SYNC = {"syncFrequency": f"{SYNC_S}s"}
 
 
 class Side:
@@ -72,12 +73,12 @@ class Side:
 
 @contextmanager
 def both(directory: Path, bin: Path | None = None) -> Iterator[tuple[Side, Side]]:
-    """Run ours and the reference."""
+    """Run ours and the reference. Ours is strict, unless `bin` has another, older `pybernetes`."""
     kubelet = {
-        "syncFrequency": f"{SYNC_S}s",
+        **SYNC,
         "featureGates": {"ContainerRestartRules": True},  # as from 1.35 on, which our node follows
     }
-    own = sides.Ours("--images=always", bin=bin)
+    own = sides.Ours("--strict" if bin is None else "--images=always", kubelet=SYNC, bin=bin)
     real = sides.Reference(kubelet, has_kind_network=False)
     with sides.running(directory, own, real, images=images.archives()):
         ours = Side(own)

@@ -82,6 +82,12 @@ class _MountedRoot:
         `mount_points` covers a directory with a tmpfs if it cannot create an entry there. Passing
         this list as `keep` forbids that inside the volumes.
         """
+        self._image_volume_clones: dict[str, int] = {}
+        """The image's own VOLUME directories, cloned before any volume can hide them."""
+        if spec.volumes_cover_mounts:
+            for path in spec.volumes:
+                self.create_directory(path)
+                self._image_volume_clones[path] = mounting.copy_mount(path)
 
     def write_file(self, path: str, text: str) -> None:
         mount_points.replace_file(path, text)
@@ -102,6 +108,9 @@ class _MountedRoot:
 
     def add_image_volume(self, path: str) -> None:
         """Make a directory a mount of its own, so that it stays writable under a read-only root."""
+        if path in self._image_volume_clones:
+            mount_points.attach(self._image_volume_clones[path], path, keep=self._volume_targets)
+            return
         self.create_directory(path)
         mounting.mount(path, path, flags=MS.BIND | MS.REC)
 

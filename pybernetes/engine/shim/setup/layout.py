@@ -24,7 +24,8 @@ class ImageVolume(NamedTuple):
     """A directory that the image declares with VOLUME.
 
     Differs: if the directory lies inside another volume, it shows that volume's files, and not a
-    copy of the image's. A copy would hide the data that earlier releases stored there.
+    copy of the image's. A copy would hide the data that earlier releases stored there. With
+    `volumes_cover_mounts`, it shows the image's.
     """
 
     target: str

@@ -20,6 +20,10 @@ from ..resources.thresholds import DEFAULT_HARD, Threshold, thresholds
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
 
+SYNC_FREQUENCY_S: Final = 60.0
+SYNC_JITTER: Final = 0.5
+"""A kubelet lengthens each sync period by up to this share."""
+
 _NANOSECONDS_PER_S: Final = 1e9
 _PERCENT_MAX: Final = 100
 _RESTART_PERIOD_MAX_S: Final = 300
@@ -47,7 +51,7 @@ registryBurst registryPullQPS reservedMemory reservedSystemCPUs resolvConf rotat
 runOnce runtimeRequestTimeout serializeImagePulls serverTLSBootstrap
 showHiddenMetricsForVersion shutdownGracePeriod shutdownGracePeriodByPodPriority
 shutdownGracePeriodCriticalPods singleProcessOOMKill staticPodPath staticPodURL staticPodURLHeader
-streamingConnectionIdleTimeout syncFrequency systemCgroups systemReservedCgroup tlsCertFile
+streamingConnectionIdleTimeout systemCgroups systemReservedCgroup tlsCertFile
 tlsCipherSuites tlsCurvePreferences tlsMinVersion tlsPrivateKeyFile topologyManagerPolicy
 topologyManagerPolicyOptions topologyManagerScope tracing userNamespaces volumePluginDir
 volumeStatsAggPeriod
@@ -87,6 +91,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     static_pod_path: str = ""
     """Directory of static pod manifests; if empty, --pod-manifest-path applies."""
     crash_loop_back_off: CrashLoopBackOff = CrashLoopBackOff()
+    sync_frequency: Seconds = Seconds(SYNC_FREQUENCY_S)
+    """How often a running pod is synced without a cause; 0 stands for the default."""
     pod_pids_limit: int = -1
     """Maximum number of PIDs per pod; -1 means no per-pod limit."""
     cgroup_root: str = ""
@@ -136,7 +142,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         self._check_shutdown()
         for name in ("kube_reserved", "system_reserved"):
             _check_reserved(_camel(name), getattr(self, name))
-        for name in ("max_pods", "eviction_max_pod_grace_period"):
+        for name in ("max_pods", "eviction_max_pod_grace_period", "sync_frequency"):
             if getattr(self, name) < 0:
                 raise ValueError(f"{_camel(name)}: must not be a negative number")
         if self.container_log_max_files < _LOG_FILES_MIN:
@@ -164,6 +170,11 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             "dns_address": self.cluster_dns[0] if self.cluster_dns else None,
         }
         return {name: value for name, value in values.items() if value is not None}
+
+    def resync_s(self, *, with_jitter: bool) -> float:
+        """Return the time between a running pod's syncs; `with_jitter`, a kubelet's longest."""
+        period_s = self.sync_frequency or SYNC_FREQUENCY_S
+        return period_s * (1 + SYNC_JITTER) if with_jitter else float(period_s)
 
     def thresholds(self) -> tuple[Threshold, ...]:
         """Return the eviction thresholds. Raises ValueError."""

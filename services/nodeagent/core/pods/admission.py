@@ -2,20 +2,21 @@
 
 Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go.
 
-Differs: taints and extended resources are not rechecked, because other clients can change them.
-Node labels are checked only for a pod that has bypassed the scheduler. A critical pod is admitted
-as if no other pod used any resources, and does not preempt them.
+Differs: extended resources are not rechecked, because other clients can change them. Unless the
+node is strict, neither are taints, and node labels only for a pod that has bypassed the scheduler.
+A critical pod is admitted as if no other pod used any resources, and does not preempt them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 
-from pybernetes.api.core_v1 import Pod, PodStatus, Taint
+from pybernetes.api.core_v1 import Node, Pod, PodStatus, Taint
 from pybernetes.machinery import well_known
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import declared_features, host_ports
+from pybernetes.rules.node_selectors import pod_selects
 from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
@@ -171,6 +172,23 @@ def needs_affinity_check(pod: Pod) -> bool:
     was_scheduled = any(condition.type == "PodScheduled" for condition in pod.status.conditions)
     is_exempt = is_static(pod) or was_scheduled
     return bool(pod.spec.node_selector or affinity) and not is_exempt
+
+
+def affinity_refusal(pod: Pod, node: Node) -> Rejection | None:
+    """Reject a pod whose node selector or required affinity excludes the node."""
+    if pod_selects(pod.spec, node.metadata.name, node.metadata.labels):
+        return None
+    text = "node(s) didn't match Pod's node affinity/selector"
+    return Rejection("NodeAffinity", f"Predicate NodeAffinity failed: {text}")
+
+
+def taint_refusal(pod: Pod, node: Node) -> Rejection | None:
+    """Reject a pod that does not tolerate one of the node's NoExecute taints."""
+    evicting = (taint for taint in node.spec.taints if taint.effect == "NoExecute")
+    if all(tolerates(pod.spec.tolerations, taint) for taint in evicting):
+        return None
+    text = "node(s) had taints that the pod didn't tolerate"
+    return Rejection("TaintToleration", f"Predicate TaintToleration failed: {text}")
 
 
 def is_admitted(pod: Pod) -> bool:

@@ -4,6 +4,7 @@ Source: capabilities(7); https://docs.docker.com/engine/containers/run (runtime 
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from .security import Security
 
@@ -38,6 +39,15 @@ def capabilities(security: Security) -> frozenset[str]:
     else:
         base = DEFAULT
     return (base | added) - dropped - {"ALL"}
+
+
+def as_in_containerd(security: Security) -> Security:
+    """Return the settings without the names that containerd ignores: unknown or prefixed ones."""
+
+    def known(names: Iterable[str]) -> tuple[str, ...]:
+        return tuple(name for name in names if name.upper() in ("ALL", *NAMES))
+
+    return replace(security, add=known(security.add), drop=known(security.drop))
 
 
 def numbers(names: Iterable[str]) -> list[int]:

@@ -25,8 +25,6 @@ BACKOFF_EXPIRES_AFTER_S = 600
 
 Source: kubelet's HasExpiredFunc.
 """
-RETRY_INITIAL_S = 1
-RETRY_MAX_S = 60
 NOT_MOUNTED = "ContainerCreating"
 """The waiting reason of a container whose volume is not mounted.
 
@@ -59,6 +57,19 @@ class Backoff:
 
 
 @dataclass(frozen=True, slots=True)
+class Retry:
+    """The delay after a failed start, which doubles with each failure."""
+
+    initial_s: float
+    max_s: float
+
+
+QUICK_RETRY = Retry(initial_s=1, max_s=60)
+KUBELET_PULL_RETRY = Retry(initial_s=10, max_s=300)
+"""The kubelet's ImagePullBackOff."""
+
+
+@dataclass(frozen=True, slots=True)
 class Failure:
     """A failure to start a container or sandbox, and when to retry."""
 
@@ -78,11 +89,16 @@ class Failure:
 
 
 def next_failure(
-    previous: Failure | None, reason: str, message: str, now: datetime, image: str = ""
+    previous: Failure | None,
+    reason: str,
+    message: str,
+    now: datetime,
+    image: str = "",
+    retry: Retry = QUICK_RETRY,
 ) -> Failure:
     """Return the state after one more failure, with exponential backoff."""
     count = previous.count if previous else 0
-    delay_s = doubled_s(count, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
+    delay_s = doubled_s(count, initial_s=retry.initial_s, max_s=retry.max_s)
     retry_at = now + timedelta(seconds=delay_s)
     return Failure(reason, message, retry_at=retry_at, count=count + 1, image=image)
 

@@ -9,10 +9,18 @@ Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_popu
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pybernetes.api.core_v1 import Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume
+from pybernetes.api.core_v1 import (
+    Container,
+    Node,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    Pod,
+    Volume,
+)
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
+from pybernetes.rules.node_selectors import matches
 
 from ..pods.environment import NotMounted, References
 from .kinds import Csi, Host, Local, Remote
@@ -78,6 +86,22 @@ def _volume_mode_errors(pod: Pod, volume: Volume, pv: PersistentVolume) -> Itera
             yield f"{text} volumeMounts"
         if is_device and mode != "Block":
             yield f"{text} volumeDevices"
+
+
+def needs_node_check(pv: PersistentVolume) -> bool:
+    """Return whether a PV has a node affinity that `_resolve_pv` does not enforce."""
+    affinity = pv.spec.node_affinity
+    is_pinned = affinity is not None and affinity.required is not None
+    return is_pinned and local_volumes.NODE not in pv.metadata.labels
+
+
+def excludes_node(pv: PersistentVolume, node: Node) -> bool:
+    """Return whether a PV's node affinity rules a node out."""
+    required = pv.spec.node_affinity.required if pv.spec.node_affinity else None
+    if required is None:
+        return False
+    meta = node.metadata
+    return not any(matches(term, meta.name, meta.labels) for term in required.node_selector_terms)
 
 
 def _resolve_pv(

@@ -68,7 +68,9 @@ class CriRuntime(ContainerRuntime):
         self._node_config = config
         self._client = CriClient(config)
         self._images = CriImages(self._client.channel)
-        self._pulls = Pulls(config.docker_login, ignored_mirrors=config.registry_mirrors)
+        self._pulls = Pulls(
+            config.docker_login, ignored_mirrors=config.registry_mirrors, may_skip=not config.strict
+        )
         self._files = SandboxFiles(config.data_dir / "cri")
         self._logs = Logs(
             config.data_dir.absolute() / "cri-logs", self._client, settings or Settings()

@@ -103,7 +103,9 @@ class DockerRuntime(ContainerRuntime):
         self._clock = clock
         self._docker = connect()
         self._images = DockerImages(self._docker, config.image_dir or config.data_dir / "images")
-        self._pulls = Pulls(config.docker_login, ignored_mirrors=config.registry_mirrors)
+        self._pulls = Pulls(
+            config.docker_login, ignored_mirrors=config.registry_mirrors, may_skip=not config.strict
+        )
         self._files = SandboxFiles(config.data_dir / "docker")
         self._containers = DockerContainers(config, self._docker)
         self._sandboxes = DockerSandboxes(config, self._containers, self._files)

@@ -98,12 +98,13 @@ class LocalImages:
     def __init__(self, config: Config, owners: OwnerKeeping) -> None:
         """`owners` says how this host stores the user and group of the files in an image."""
         self._mode = config.images
+        self._is_strict = config.strict
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
         self._docker_login = config.docker_login
         directory = config.image_dir or config.data_dir / "images"
         self.store = UnpackingStore(directory.absolute(), owners)
-        self._pulls = Pulls(config.docker_login)
+        self._pulls = Pulls(config.docker_login, may_skip=not config.strict)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._waiting_chores: set[Callable[[], None]] = set()
         """The background jobs that are requested and have not begun."""
@@ -256,7 +257,8 @@ class LocalImages:
         lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
         async with lock:
             stored = self.find_usable(config)
-            if stored is None or (name.tag and config.pull_policy == "Always"):
+            is_always_pulled = config.pull_policy == "Always" and (name.tag or self._is_strict)
+            if stored is None or is_always_pulled:
                 try:
                     stored = await self._puller.pull(name, logins)
                 except ImageError as error:

@@ -23,6 +23,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.timers import MovableClock
+from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.engine import spec as engine
 from pybernetes.engine.attach import ProcessAttach, attach
 from pybernetes.engine.client import (
@@ -76,7 +77,7 @@ from .modes import mode_of, require_namespaces
 from .owners import adapt_owners
 from .pod_namespaces import PodNamespaces
 from .sandbox import unsupported_reason
-from .spec import spec_of
+from .spec import forgiven_volumes, spec_of
 
 log = get_logger("process-runtime")
 
@@ -232,6 +233,9 @@ class ProcessRuntime(ContainerRuntime):
             await finish(self._start_run(uid, run))
         if text := self._cgroups.not_enforced(cgroup, config.limits):
             emit("LimitsNotEnforced", text)
+        if config.attempt == 0:
+            for text in forgiven_volumes(spec):
+                emit(FORGIVEN, text)
         if not spec.layers and self._node_config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
             emit("Created", f"Container created on {text}")

@@ -6,6 +6,7 @@ Without an image, the container runs on the host's file system.
 """
 
 import os
+from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.engine.host import user_namespace
@@ -16,6 +17,7 @@ from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
 
 from ...config import Config
 from ...core.node.settings import Settings
+from ...core.pods import forgiven
 from ..protocol import ContainerConfig, StartError
 from .confinement import with_security
 from .files import SandboxRecord
@@ -81,6 +83,7 @@ def spec_of(
         log_bytes_max=settings.container_log_max_size,
         log_files_max=settings.container_log_max_files,
         log_link=str(config.log_link or ""),
+        volumes_cover_mounts=node.strict and mode.has_namespaces,
     )
     spec = image.apply(spec, config) if image else _without_image(spec, node, config)
     try:
@@ -88,6 +91,13 @@ def spec_of(
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
     return with_security(spec, node, sandbox, config)
+
+
+def forgiven_volumes(spec: Spec) -> Iterator[str]:
+    """Describe each VOLUME of the image that containerd would put over a part of a pod's volume."""
+    if not spec.volumes_cover_mounts:
+        writable = [mount.target for mount in spec.mounts if not mount.read_only]
+        yield from forgiven.nested_image_volumes(spec.volumes, writable)
 
 
 def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
