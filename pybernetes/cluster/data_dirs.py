@@ -149,7 +149,7 @@ def find() -> Iterator[Found]:
 def cidrs_taken() -> list[str]:
     """Return the pod and Service CIDRs of the clusters that `find` yields."""
     specs = [cluster.spec for cluster in find() if cluster.spec is not None]
-    return [cidr for spec in specs for cidr in (spec.pod_cidr, spec.service_cidr)]
+    return [cidr for spec in specs for cidr in (spec.pod_cidr, spec.host_service_cidr)]
 
 
 def networks_last_used() -> dict[str, float]:

@@ -8,11 +8,12 @@ import ipaddress
 import re
 import socket
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import RT_TABLE_MAIN, Netlink
 
 from .spec import ClusterError, ClusterSpec
@@ -56,8 +57,11 @@ def choose(
     Raises ClusterError if another cluster has an explicit CIDR, or if no CIDR is left.
     """
     reservations = reserve_all(spec, [name for name in FLAGS if name in explicit_fields])
-    in_use, routed = _host_networks() if spec.privileged else ([], [])
-    explicit_cidrs = [getattr(spec, name) for name in FLAGS if name in explicit_fields]
+    has_private_range = spec.privileged or _wants_private_cluster_ips(spec)
+    in_use, routed = _host_networks() if has_private_range else ([], [])
+    # The host's routes within 127/8 are no obstacle: all of it is local anyway.
+    routed = [network for network in routed if not network.is_loopback]
+    explicit_cidrs = [cidr_on_host(spec, name) for name in FLAGS if name in explicit_fields]
     in_use += map(ipaddress.IPv4Network, (*excluded, *explicit_cidrs))
     candidates = _candidate_cidrs(spec, explicit_fields, last_used or {})
     # First avoid all of the host's routes. If that fails, allow a /16 within a broader route, which
@@ -65,13 +69,24 @@ def choose(
     narrow_routes = [network for network in routed if network.prefixlen >= PREFIX_BITS]
     for avoided in (in_use + routed, in_use + narrow_routes):
         for cidrs in candidates:
-            networks = map(ipaddress.IPv4Network, cidrs.values())
+            chosen = replace(spec, **cidrs)
+            cidrs_on_host = [cidr_on_host(chosen, name) for name in cidrs]
+            networks = map(ipaddress.IPv4Network, {*cidrs.values(), *cidrs_on_host})
             if any(network.overlaps(other) for network in networks for other in avoided):
                 continue
             with suppress(ClusterError):  # reserved by another cluster
-                chosen = replace(spec, **cidrs)
                 return chosen, reservations + reserve_all(chosen, cidrs)
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
+
+
+def _wants_private_cluster_ips(spec: ClusterSpec) -> bool:
+    """Return whether a new rootless cluster gets a Service range outside 127/8."""
+    return spec.strict and spec.has_rootless_network
+
+
+def cidr_on_host(spec: ClusterSpec, name: str) -> str:
+    """Return the range that one of the CIDR fields occupies on the host."""
+    return spec.host_service_cidr if name == "service_cidr" else spec.pod_cidr
 
 
 def _candidate_cidrs(
@@ -84,6 +99,10 @@ def _candidate_cidrs(
     candidates.sort(key=lambda cidrs: last_used.get(cidrs["pod_cidr"], never_used))
     if spec.privileged:
         candidates += [_cidr_fields(pods, services) for pods, services in FALLBACK_PREFIXES]
+    elif _wants_private_cluster_ips(spec):
+        candidates += [
+            _cidr_fields(on_loopback(pods), services) for pods, services in FALLBACK_PREFIXES
+        ]
     return [
         {name: cidr for name, cidr in cidrs.items() if name not in explicit_fields}
         for cidrs in candidates
@@ -97,13 +116,15 @@ def _cidr_fields(pod_prefix: str, service_prefix: str) -> dict[str, str]:
 def _candidate_prefixes(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
     """Yield the first two bytes of pod and Service networks: (10.244, 10.96), (10.243, 10.97), etc.
 
-    A cluster without root uses loopback ranges instead, starting with (127.244, 127.96).
+    A cluster without root uses loopback ranges instead, starting with (127.244, 127.96). If it is
+    strict, only the pod network is one.
     """
-    first_byte = 10 if spec.privileged else 127
+    pod_byte = 10 if spec.privileged else 127
+    service_byte = 10 if _wants_private_cluster_ips(spec) else pod_byte
     for number in range((POD_SECOND_BYTE - SERVICE_SECOND_BYTE) // 2):
         yield (
-            f"{first_byte}.{POD_SECOND_BYTE - number}",
-            f"{first_byte}.{SERVICE_SECOND_BYTE + number}",
+            f"{pod_byte}.{POD_SECOND_BYTE - number}",
+            f"{service_byte}.{SERVICE_SECOND_BYTE + number}",
         )
 
 
@@ -121,9 +142,18 @@ def private_pod_cidr(spec: ClusterSpec) -> str:
     prefix_pairs = (*_candidate_prefixes(replace(spec, privileged=True)), *FALLBACK_PREFIXES)
     prefixes = [f"10.{second_byte}", *(pods for pods, _ in prefix_pairs)]
     candidates = [ipaddress.IPv4Network(f"{prefix}.0.0/{PREFIX_BITS}") for prefix in prefixes]
-    avoided = in_use + routed
+    avoided = [*in_use, *routed, ipaddress.IPv4Network(spec.service_cidr)]
     free = (network for network in candidates if not any(map(network.overlaps, avoided)))
     return str(next(free, candidates[0]))
+
+
+def refuse_unreachable_services(saved: ClusterSpec, spec: ClusterSpec) -> None:
+    """Raise ClusterError if `spec` takes the pods out of the network that has their ClusterIPs."""
+    if saved.has_private_cluster_ips and not spec.has_rootless_network:
+        raise ClusterError(
+            "--rootless-network: Invalid value: host: pods on the host's network cannot reach this"
+            f" cluster's Service range {saved.service_cidr}; create another with --name"
+        )
 
 
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
@@ -176,7 +206,14 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
 
 def reserve_all(spec: ClusterSpec, names: Collection[str] = FLAGS) -> list[socket.socket]:
     """Reserve the CIDRs of these fields, if they carry traffic. Raises ClusterError."""
-    return [] if spec.is_loopback_only else [reserve(name, getattr(spec, name)) for name in names]
+    if spec.is_loopback_only:
+        return []
+    with ExitStack() as on_failure:
+        reservations = [
+            on_failure.enter_context(reserve(name, cidr_on_host(spec, name))) for name in names
+        ]
+        on_failure.pop_all()
+    return reservations
 
 
 def are_taken(spec: ClusterSpec) -> bool:
@@ -205,7 +242,7 @@ def reserve(name: str, cidr: str) -> socket.socket:
 
 def load_balancer_problems(spec: ClusterSpec) -> list[str]:
     """Return why this machine cannot take all addresses of the load balancer range as its own."""
-    service_range = ipaddress.IPv4Network(spec.service_cidr)
+    service_range = ipaddress.IPv4Network(spec.host_service_cidr)
     pool = ipaddress.IPv4Network(spec.load_balancer_range or service_range)
     if pool.subnet_of(service_range):
         return []

@@ -226,7 +226,8 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
 def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
     """Return the proxy flags that are also needed for cleanup."""
     return (
-        f"--service-cidr={spec.service_cidr}",
+        f"--service-cidr={spec.host_service_cidr}",
+        *_only_if(spec.has_private_cluster_ips, f"--private-service-cidr={spec.service_cidr}"),
         f"--cluster-cidr={spec.pod_cidr}",
         f"--data-dir={spec.data_dir / 'proxy'}",
         f"--handover-socket={spec.run / HANDOVER_SOCKET}",
@@ -403,6 +404,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--etcd-servers={store_endpoints(spec)}",
         *_only_if(spec.etcd_servers, "--external-etcd=true"),
         f"--service-cidr={spec.service_cidrs}",
+        *_only_if(spec.has_private_cluster_ips, "--rootless=true"),
         f"--load-balancer-cidr={spec.load_balancer_range}",
         *_only_if(endpoint != spec.api_address, f"--extra-listen={endpoint}:{spec.api_port}"),
         f"--advertise-address={endpoint}",

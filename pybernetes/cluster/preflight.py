@@ -183,7 +183,7 @@ def _network_problems(spec: ClusterSpec) -> list[str]:
     if spec.has_rootless_network:
         return [
             f"--rootless-network: isolated needs CIDRs in 127/8, other than 127.0.0.0/16: {cidr}"
-            for cidr in (spec.pod_cidr, spec.service_cidr)
+            for cidr in (spec.pod_cidr, spec.host_service_cidr)
             if not cidr.startswith("127.") or cidr.startswith("127.0.")
         ]
     if not spec.privileged:

@@ -57,6 +57,9 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     run_dir.forget(spec.run, NETWORK)
     replace_file(spec.run / FAILURE, response)
     (spec.run / high_ports.DIVERTED).mkdir(exist_ok=True)
+    if spec.has_private_cluster_ips:
+        prefix = spec.service_cidr.removesuffix("0.0/16")
+        replace_file(spec.run / high_ports.PRIVATE_PREFIX, prefix.encode(), fsync=False)
     if high_ports.is_needed():
         replace_file(spec.run / high_ports.MARKER, b"", fsync=False)
     return None
@@ -136,6 +139,6 @@ def stop(spec: ClusterSpec) -> None:
 
 
 def _forget_failure(spec: ClusterSpec) -> None:
-    for name in (FAILURE, high_ports.MARKER):
+    for name in (FAILURE, high_ports.MARKER, high_ports.PRIVATE_PREFIX):
         run_dir.remove_marker(spec.run / name)
     remove_tree(spec.run / high_ports.DIVERTED)

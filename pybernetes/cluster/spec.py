@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.high_ports import on_loopback
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
@@ -59,7 +60,7 @@ class ClusterSpec(ClusterSettings):
     scales_simulated: bool = False
     """Whether a group of simulated nodes could autoscale (had a `max`) when the cluster started."""
     privileged: bool = True
-    """Whether the cluster was created by root. A rootless cluster's CIDRs are in 127/8."""
+    """Whether the cluster was created by root. A rootless cluster uses 127/8 on the host."""
     is_loopback_only: bool = False
     """Whether the host has no local address but 127.0.0.1, as macOS has.
 
@@ -132,7 +133,7 @@ class ClusterSpec(ClusterSettings):
             return self.load_balancer_cidr
         if self.cloud_provider:  # the cloud provides the load balancers
             return ""
-        services = ipaddress.IPv4Network(self.service_cidr)
+        services = ipaddress.IPv4Network(self.host_service_cidr)
         size = services.num_addresses >> LOAD_BALANCER_BITS
         first_address = services[-size]
         return f"{first_address}/{services.prefixlen + LOAD_BALANCER_BITS}"
@@ -146,6 +147,16 @@ class ClusterSpec(ClusterSettings):
     def implies_full(self) -> bool:
         """Whether --strict requires the settings of --full, which mean nothing for fake pods."""
         return self.strict and self.runtime != "fake"
+
+    @property
+    def has_private_cluster_ips(self) -> bool:
+        """Whether a rootless cluster's Service range is outside 127/8, so only pods reach it."""
+        return self.has_rootless_network and not self.service_cidr.startswith("127.")
+
+    @property
+    def host_service_cidr(self) -> str:
+        """The range at which the host reaches the Services."""
+        return on_loopback(self.service_cidr) if self.has_private_cluster_ips else self.service_cidr
 
     @property
     def is_rootless_full(self) -> bool:

@@ -164,6 +164,12 @@ def _validate_cidrs(spec: ClusterSpec) -> None:
                 raise ValueError("must be a /16")
     if spec.pod_cidr == spec.service_cidr:
         raise ClusterError("--service-cidr: Invalid value: must differ from --pod-cidr")
+    host_cidr = spec.host_service_cidr
+    if spec.has_private_cluster_ips and host_cidr in (spec.pod_cidr, "127.0.0.0/16"):
+        raise ClusterError(
+            f"--service-cidr: Invalid value: {spec.service_cidr!r}: without root, the host would"
+            f" reach it at {host_cidr}, which is in use; choose another second byte"
+        )
 
 
 def _validate_api_access(spec: ClusterSpec) -> None:

@@ -170,6 +170,8 @@ class Spec(NamedTuple):
 
     The default is the subdirectory `diverted` of `ports`.
     """
+    private_prefix: str = ""
+    """How the ClusterIPs begin that the tracer redirects to 127/8, such as `10.96.`; or empty."""
 
     # --- its restrictions ---
     privileged: bool = False

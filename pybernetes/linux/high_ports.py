@@ -8,6 +8,8 @@ First, if the cluster's user may not bind ports below 1024, such a port is *rais
 Second, a TCP port on which the host listens for all addresses cannot be bound either. It is
 *diverted* to a spare port, for the whole cluster and until the cluster stops.
 
+If the cluster has private ClusterIPs, their addresses are translated too, with `on_loopback`.
+
 The system call tracer translates the ports for containers, and `Socket` does so for the cluster's
 own services.
 """
@@ -25,6 +27,8 @@ DIVERTED = "network.diverted-ports"
 
 If 8080 is diverted to 61000, they are `8080 -> 61000` and `for-61000 -> 8080`.
 """
+PRIVATE_PREFIX = "network.private-prefix"
+"""The file in the run directory that has `Ports.private_prefix`, if that is not empty."""
 DNS_PORT = 53
 UNPRIVILEGED_PORT_START = 1024
 OFFSET = 64_000
@@ -45,6 +49,15 @@ def is_cluster_address(host: str) -> bool:
     return host.startswith("127.") and not host.startswith("127.0.")
 
 
+def on_loopback(address: str) -> str:
+    """Return the address or CIDR in 127/8 that stands for a private ClusterIP on the host.
+
+    Without root, the host cannot get a route for 10.96.3.4, so it uses 127.96.3.4 instead.
+    """
+    _, _, last_three_bytes = address.partition(".")
+    return f"127.{last_three_bytes}"
+
+
 class Ports(NamedTuple):
     """Translates the ports of a cluster's addresses."""
 
@@ -52,6 +65,13 @@ class Ports(NamedTuple):
     """The path of DIVERTED."""
     high_ports: bool
     """Whether privileged ports are raised."""
+    private_prefix: str = ""
+    """How the cluster's private ClusterIPs begin, such as `10.96.`; empty if it has none."""
+
+    def real_host(self, host: str) -> str:
+        """Return the address of the host that stands for an address of the cluster."""
+        is_private = self.private_prefix and host.startswith(self.private_prefix)
+        return on_loopback(host) if is_private else host
 
     def real(self, host: str, port: int, *, is_tcp: bool = True) -> int:
         """Return the port of the host that stands for a nominal port."""
@@ -120,8 +140,16 @@ def of(run_directory: os.PathLike[str] | None) -> Ports | None:
     diverted_directory = os.path.join(run_directory, DIVERTED)
     raises_ports = os.path.exists(os.path.join(run_directory, MARKER))
     if raises_ports or os.path.exists(diverted_directory):
-        return Ports(diverted_directory, raises_ports)
+        return Ports(diverted_directory, raises_ports, _private_prefix(run_directory))
     return None
+
+
+def _private_prefix(run_directory: os.PathLike[str]) -> str:
+    try:
+        with open(os.path.join(run_directory, PRIVATE_PREFIX)) as file:
+            return file.read()
+    except FileNotFoundError:
+        return ""
 
 
 class Socket(socket.socket):
@@ -141,6 +169,7 @@ class Socket(socket.socket):
         return super().connect_ex(self._real_address(*address))
 
     def _real_address(self, host: str, port: int) -> tuple[str, int]:
+        host = self._ports.real_host(host)
         return host, self._ports.real(host, port, is_tcp=self.type == socket.SOCK_STREAM)
 
 

@@ -275,9 +275,9 @@ class Netlink:
                 addresses.append((index, IPv4Interface((raw, prefix))))
         return addresses
 
-    def add_address(self, index: int, address: IPv4Interface) -> None:
+    def add_address(self, index: int, address: IPv4Interface, scope: int = 0) -> None:
         """Add an address to a link. Raises FileExistsError."""
-        self.change(RTM_NEWADDR, CREATE_EXCLUSIVE, _address_body(index, address))
+        self.change(RTM_NEWADDR, CREATE_EXCLUSIVE, _address_body(index, address, scope))
 
     def remove_address(self, index: int, address: IPv4Interface) -> None:
         """Remove an address from a link; EADDRNOTAVAIL if the link does not have it."""
@@ -489,9 +489,9 @@ def _mtu_attribute(mtu_bytes: int) -> bytes:
     return attribute(RTA_METRICS, number_attribute(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
 
 
-def _address_body(index: int = 0, address: IPv4Interface | None = None) -> bytes:
+def _address_body(index: int = 0, address: IPv4Interface | None = None, scope: int = 0) -> bytes:
     if address is None:
         return IFADDRMSG.pack(socket.AF_INET, 0, 0, 0, index)
     raw = address.ip.packed
-    header = IFADDRMSG.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
+    header = IFADDRMSG.pack(socket.AF_INET, address.network.prefixlen, 0, scope, index)
     return header + attribute(IFA_LOCAL, raw) + attribute(IFA_ADDRESS, raw)

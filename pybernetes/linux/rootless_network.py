@@ -4,7 +4,7 @@ The cluster's own components, such as the proxy, stay on the host's network. A s
 namespace in which it was created, so they get their sockets for the pod network from the holder
 (`network_holder.py` of the node agent). Nodes and Services have addresses in 127/8, as they do in a
 cluster without namespaces. A pod's address is moved from 127/8 to a private range, by replacing its
-network prefix (`relocate_subnet`).
+network prefix (`relocate_subnet`). ClusterIPs may be private too (`high_ports.on_loopback`).
 
 A request and its response are one JSON message each, on a Unix socket. The holder outlives an
 upgrade of the package, so the messages must stay compatible. Every call blocks, for microseconds
@@ -24,7 +24,7 @@ import orjson
 from pybernetes.primitives.dataclass import dataclass
 
 from .files import socket_address
-from .high_ports import OFFSET, UNPRIVILEGED_PORT_START
+from .high_ports import OFFSET, UNPRIVILEGED_PORT_START, on_loopback
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
@@ -75,6 +75,9 @@ class RootlessNetwork:
     directory: Path
     pods: IPv4Network
     services: IPv4Network
+    """The range of the ClusterIPs."""
+    host_services: IPv4Network
+    """The range in 127/8 that stands for `services` on the host, and has the load balancers."""
     has_agents: bool = False
     """Whether the node agents run in the holder's user and mount namespaces."""
 
@@ -87,9 +90,13 @@ class RootlessNetwork:
             settings = orjson.loads((directory / SETTINGS).read_bytes())
         except FileNotFoundError:
             settings = {"pods": pods, "has_agents": False}
-        pods = settings["pods"]
-        has_agents = settings["has_agents"]
-        return cls(directory, IPv4Network(pods), IPv4Network(services), has_agents)
+        return cls(
+            directory,
+            pods=IPv4Network(settings["pods"]),
+            services=IPv4Network(services),
+            host_services=IPv4Network(on_loopback(services)),
+            has_agents=settings["has_agents"],
+        )
 
     def has(self, host: str) -> bool:
         """Return whether `host` is a pod or Service IP. Node IPs are on the host."""
@@ -99,7 +106,11 @@ class RootlessNetwork:
             return False
         ip_number = int.from_bytes(packed)
         is_pod = _contains(self.pods, ip_number) and packed[-1] != NODE_HOST_NUMBER
-        return is_pod or _contains(self.services, ip_number)
+        return (
+            is_pod
+            or _contains(self.services, ip_number)
+            or _contains(self.host_services, ip_number)
+        )
 
     def sockets(
         self, kind: int, count: int = 1, family: int = socket.AF_INET, protocol: int = 0

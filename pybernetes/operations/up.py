@@ -34,6 +34,7 @@ from pybernetes.cluster import (
     data_dirs,
     forks,
     launch,
+    networks,
     platforms,
     ports,
     preflight,
@@ -301,6 +302,8 @@ def _desired_spec(
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
+    if saved:
+        networks.refuse_unreachable_services(saved, spec)
     spec = platforms.adapted(spec)  # changes nothing on Linux
     preflight.check_flags(spec, overrides)
     if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:

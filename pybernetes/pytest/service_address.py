@@ -23,6 +23,8 @@ async def on_host(
     """Return the `host:port` for a port of a Service that has a ready endpoint."""
     number = service_port["port"]
     run_dir = cluster.run if cluster and cluster.has_rootless_network else None
+    if cluster and cluster.has_private_cluster_ips:
+        cluster_ip = high_ports.on_loopback(cluster_ip)
     # Without user namespaces, privileged ports are moved to high ones.
     moved_ports = high_ports.of(run_dir)
     real_port = moved_ports.real(cluster_ip, number) if moved_ports else number

@@ -113,6 +113,9 @@ class Config(FlowControlOptions):
         "IP range for the cluster IPs of Services, or one of each IP family, separated by a comma",
         alias="--service-cluster-ip-range",
     )
+    rootless: bool = option(
+        False, "allow endpoints in 127.0.0.0/8, as a --service-cidr in that range does"
+    )
     load_balancer_cidr: str = option(
         "", "range that is not chosen for cluster IPs before 1.33, which has no IPAddress objects"
     )

@@ -13,6 +13,7 @@ from pathlib import Path
 from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.component.options import ComponentOptions
 from pybernetes.contracts import ingress_ports
+from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport import targets
@@ -36,6 +37,9 @@ class Config(ComponentOptions):
     cluster_cidr: str = option("10.244.0.0/16", "IP range of all pods")
     service_cidr: str = option(
         "10.96.0.0/16", "IP range of Services; within 127.0.0.0/8 when rootless"
+    )
+    private_service_cidr: str = option(
+        "", "IP range of a rootless cluster's ClusterIPs, if --service-cidr only stands for it"
     )
     load_balancer_cidr: str = option(
         "", "IP range of load balancers; this machine takes all its addresses as its own"
@@ -87,6 +91,11 @@ class Config(ComponentOptions):
         ComponentOptions.__post_init__(self)
         with checking("--service-cidr", self.service_cidr):
             ipaddress.IPv4Network(self.service_cidr)
+        if self.private_service_cidr:
+            with checking("--private-service-cidr", self.private_service_cidr):
+                ipaddress.IPv4Network(self.private_service_cidr)
+                if on_loopback(self.private_service_cidr) != self.service_cidr:
+                    raise ValueError("--service-cidr must be the same range within 127.0.0.0/8")
         with checking("--cluster-cidr", self.cluster_cidr):
             ipaddress.IPv4Network(self.cluster_cidr)
         if self.load_balancer_cidr:
@@ -116,11 +125,14 @@ class Config(ComponentOptions):
 
 def cluster_networks(config: Config) -> Networks:
     """Return the cluster's address ranges."""
-    services = ipaddress.IPv4Network(config.service_cidr)
+    services = ipaddress.IPv4Network(config.private_service_cidr or config.service_cidr)
     pods = ipaddress.IPv4Network(config.cluster_cidr)
     load_balancers = ipaddress.IPv4Network(config.load_balancer_cidr or services)
     separate_range = None if load_balancers.subnet_of(services) else load_balancers
-    return Networks(services=services, pods=pods, load_balancers=separate_range)
+    is_rootless = ipaddress.IPv4Network(config.service_cidr).is_loopback
+    return Networks(
+        services=services, pods=pods, load_balancers=separate_range, is_rootless=is_rootless
+    )
 
 
 def reserved_fronts(config: Config) -> list[Front]:
@@ -165,9 +177,8 @@ def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | Non
     Returns the config with that network's range as `cluster_cidr`, and the network. Without such a
     network, returns the unchanged config and None.
     """
-    network = RootlessNetwork.find(
-        config.rootless_network, config.cluster_cidr, config.service_cidr
-    )
+    services = config.private_service_cidr or config.service_cidr
+    network = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, services)
     if network:
         config = replace(config, cluster_cidr=str(network.pods))
     return config, network

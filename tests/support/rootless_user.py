@@ -30,12 +30,13 @@ NO_USER_NAMESPACES = (
 """Keeps the user's ID, so that commands outside of it reach the same cluster."""
 
 
-def create(data_dir: Path, number: int) -> None:
+def create(data_dir: Path, number: int, *, has_private_cluster_ips: bool = False) -> None:
     """Save a new cluster of NOBODY in 127.NUMBER/15, which no other takes while it is down.
 
     With `--pod-cidr` instead, its pods would keep loopback addresses.
     """
-    pods, services = (f"127.{each}.0.0/16" for each in (number, number + 1))
+    pods = f"127.{number}.0.0/16"
+    services = f"{10 if has_private_cluster_ips else 127}.{number + 1}.0.0/16"
     spec = ClusterSpec(data_dir, privileged=False, pod_cidr=pods, service_cidr=services)
     save(replace(spec, api_port=free_port()))
     for path in (data_dir, data_dir / "cluster.json") if os.geteuid() == 0 else ():
@@ -90,7 +91,7 @@ class RootlessUser:
     def up(self, *flags: str) -> str:
         """Start the cluster, which stops with this process."""
         if not (data_dir := self.home / "data").exists():
-            create(data_dir, self.networks)
+            create(data_dir, self.networks, has_private_cluster_ips="--strict" in flags)
         return self.run("up", *flags, f"--owner={os.getpid()}")
 
     def load(self, archive: bytes) -> None:

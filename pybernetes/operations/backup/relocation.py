@@ -77,7 +77,12 @@ def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
 
 def _moves(old: ClusterSpec, new: ClusterSpec, more_networks: Mapping[str, str]) -> Moves:
     """Return the mapping from the old cluster's networks to the new one's."""
-    return Moves({old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr, **more_networks})
+    networks = {
+        old.pod_cidr: new.pod_cidr,
+        old.host_service_cidr: new.host_service_cidr,
+        old.service_cidr: new.service_cidr,
+    }
+    return Moves({**networks, **more_networks})
 
 
 def _path_mover(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:

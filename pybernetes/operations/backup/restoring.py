@@ -209,7 +209,7 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
         raise ClusterError("the backup is of a cluster that needs root; restore it as root")
     for name in networks.FLAGS:  # pod_cidr and service_cidr; reserving one tests that it is free
         try:
-            networks.reserve(name, getattr(spec, name)).close()
+            networks.reserve(name, networks.cidr_on_host(spec, name)).close()
         except ClusterError:
             raise ClusterError(
                 f"the backup's network {getattr(spec, name)} belongs to a running cluster (see"

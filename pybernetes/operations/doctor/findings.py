@@ -104,14 +104,16 @@ def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
     port_mapping = high_ports.of(spec.run)
     load_balancer_ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
     for address in load_balancer_ips or [service.spec.cluster_ip]:
+        is_private = spec.has_private_cluster_ips and address == service.spec.cluster_ip
+        host = high_ports.on_loopback(address) if is_private else address
         for port in service.spec.ports:
             host_port = port.port
             if port_mapping:
-                host_port = port_mapping.real(address, host_port, is_tcp=port.protocol != "UDP")
+                host_port = port_mapping.real(host, host_port, is_tcp=port.protocol != "UDP")
             elif not rootless_network.failure(spec.run):  # setting up the pod network did not fail
                 host_port = rootless_network.port_on_host(host_port)
-            if host_port != port.port:
-                yield f"Without root, the host reaches port {port.port} at {address}:{host_port}."
+            if (host, host_port) != (address, port.port):
+                yield f"Without root, the host reaches port {port.port} at {host}:{host_port}."
 
 
 def _fix_with_restart(restriction: Restriction, spec: ClusterSpec) -> str:

@@ -74,7 +74,7 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
         minor=config.release.minor,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
-        is_rootless=ip_network(config.service_cidrs[0]).is_loopback,
+        is_rootless=config.rootless or ip_network(config.service_cidrs[0]).is_loopback,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(base.served, registry, name),
         webhooks=webhook_settings,

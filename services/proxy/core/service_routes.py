@@ -70,6 +70,7 @@ class Networks(NamedTuple):
     pods: IPv4Network = IPv4Network("10.244.0.0/16")
     load_balancers: IPv4Network | None = None
     """The load balancer IP range; set only if it is outside the Service CIDR."""
+    is_rootless: bool = False
 
 
 class ServiceRoutes:

@@ -104,12 +104,12 @@ class Firewall:
         return own_tables.isolation(self._config.local_bridge, networks)
 
     def _nat_messages(self) -> list[nft.Message]:
-        services, _, load_balancers = cluster_networks(self._config)
+        networks = cluster_networks(self._config)
         # Packets to these networks are not masqueraded. That includes the addresses of load
         # balancers, which a worker machine routes to another machine.
-        exempt = [*self._no_masquerade, services]
-        if load_balancers:
-            exempt.append(load_balancers)
+        exempt = [*self._no_masquerade, networks.services]
+        if networks.load_balancers:
+            exempt.append(networks.load_balancers)
         return own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
     async def _watch_host(self) -> None:
@@ -124,14 +124,15 @@ class Firewall:
 
     async def _maintain_openings(self) -> None:
         """Add our rules to the host's firewall, and again after each change, until cancelled."""
-        services, pods, load_balancers = cluster_networks(self._config)
+        networks = cluster_networks(self._config)
+        own_networks = {networks.services, networks.load_balancers or networks.services}
         last_error = ""
         reported = None
         while True:
             self._openings_stale.clear()
-            service_networks = {services, load_balancers or services, *self._extra_service_networks}
+            service_networks = {*own_networks, *self._extra_service_networks}
             desired = openings.required_openings(
-                pods, sorted(service_networks), self._config.local_bridge
+                networks.pods, sorted(service_networks), self._config.local_bridge
             )
             try:
                 restrictions = await asyncio.to_thread(self._host_firewall.apply, desired)

@@ -14,6 +14,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.rootless_network import (
     NODE_HOST_NUMBER,
     SOCKETS_MAX,
@@ -61,9 +62,11 @@ class BothNetworks(Network):
 
     def places(self, front: Front) -> list[Place]:
         """Return where to listen for a frontend: in both networks if it is a cluster IP."""
-        if IPv4Address(front.address) not in self._rootless.services:
+        address = IPv4Address(front.address)
+        if address not in self._rootless.services and address not in self._rootless.host_services:
             return super().places(front)
-        on_host = super().places(front._replace(port=port_on_host(front.port)))
+        host_front = Front(on_loopback(front.address), port_on_host(front.port), front.protocol)
+        on_host = super().places(host_front)
         return [Place(front.address, front.port, self._pod_network_socket), *on_host]
 
     def _netfilter_socket(self) -> socket.socket:
@@ -134,6 +137,7 @@ def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Mess
         is_for_node + to_proxy,
         nft.destination() + nft.within(rootless.pods) + nft.verdict(nft.ACCEPT),
         nft.destination() + nft.within(rootless.services) + nft.verdict(nft.ACCEPT),
+        nft.destination() + nft.within(rootless.host_services) + nft.verdict(nft.ACCEPT),
         to_proxy,
     ]
     if dns is not None:

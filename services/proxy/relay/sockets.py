@@ -163,7 +163,8 @@ class HighPorts(Network):
 
     def places(self, front: Front) -> list[Place]:
         """Return a frontend's address, with the higher port if its own has been moved."""
-        address, port, protocol = front
+        nominal_address, port, protocol = front
+        address = self._port_mapping.real_host(nominal_address)
         # A cluster IP's port may move to a spare one if it is in use. A NodePort must not.
         if protocol == TCP and IPv4Address(address) in self._service_cidr:
             host_port = self._port_mapping.divert_if_taken(address, port)

@@ -247,7 +247,7 @@ class Follower:
                 for name, info in observed.nodes.items()
             }
             pods = self._compiler.networks.pods
-            if self._compiler.networks.services.is_loopback:  # a rootless cluster
+            if self._compiler.networks.is_rootless:
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
             self._compiler.update_nodes(infos, observed.host_ports, observed.machine)
             # DNS resolves host.docker.internal to this address.

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pybernetes.linux import mounting, namespaces
-from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.netlink import RT_SCOPE_HOST, Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 from pybernetes.uninterrupted import in_own_thread
 
@@ -97,7 +97,7 @@ def route_loopback_addresses(links: Netlink) -> None:
     index = _index_of(links, "lo")
     links.set_up(index)
     links.remove_address(index, LOOPBACK)
-    links.add_address(index, NARROW_LOOPBACK)
+    links.add_address(index, NARROW_LOOPBACK, RT_SCOPE_HOST)
     Path("/proc/sys/net/ipv4/conf/all/route_localnet").write_text("1")
     Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
 

@@ -24,6 +24,7 @@ import orjson
 from pybernetes.engine.host import restrictions
 from pybernetes.linux import namespaces, users
 from pybernetes.linux import rootless_network as protocol
+from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import Netlink
 
 from ..localhost import socket_inside
@@ -50,7 +51,7 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     _run_step("cannot create a user namespace", users.enter_own)
     kinds = namespaces.NET | namespaces.MOUNT
     _run_step("cannot create a network namespace", lambda: namespaces.unshare(kinds))
-    _run_step("cannot set up the pod network", lambda: _set_up(bridge, node, IPv4Network(services)))
+    _run_step("cannot set up the pod network", lambda: _set_up(bridge, node, services))
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     (directory / protocol.SOCKET).unlink(missing_ok=True)
     with protocol.socket_path(directory) as path:
@@ -67,10 +68,11 @@ def _run_step(operation: str, work: Callable[[], object]) -> None:
         raise Forbidden(f"{operation}: {os.strerror(error.errno or errno.EPERM)}") from error
 
 
-def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
+def _set_up(bridge: str, node: IPv4Interface, services: str) -> None:
     with Netlink() as links:
         network.route_loopback_addresses(links)  # a rootless cluster's addresses are in 127/8
-        links.own_network(services)  # makes every Service IP a local address
+        for cidr in {services, on_loopback(services)}:
+            links.own_network(IPv4Network(cidr))  # makes every Service IP a local address
     network.ensure_bridge(bridge, node, is_on_host=False)
 
 

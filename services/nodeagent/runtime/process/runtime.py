@@ -431,7 +431,7 @@ class ProcessRuntime(ContainerRuntime):
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
-        if self._high_ports and host.startswith("127."):
+        if self._high_ports and self._high_ports.real_host(host).startswith("127."):
             return high_ports.Socket(self._high_ports)
         if self._holder is None or not self._holder.has(host):
             return None

@@ -6,8 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.networks import choose, load_balancer_problems, private_pod_cidr, reserve
+from pybernetes.cluster.networks import (
+    choose,
+    load_balancer_problems,
+    private_pod_cidr,
+    refuse_unreachable_services,
+    reserve,
+)
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.validation import validate
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 
@@ -17,6 +24,7 @@ LOOPBACK = ClusterSpec(
     pod_cidr="127.244.0.0/16",
     service_cidr="127.96.0.0/16",
 )
+STRICT = replace(LOOPBACK, strict=True, rootless_network="isolated")
 
 
 def test_clusters_get_distinct_cidrs() -> None:
@@ -40,6 +48,42 @@ def test_isolated_rootless_pods_get_a_private_range_that_hides_no_route() -> Non
             run("ip", "route", "add", routed, "dev", "lo")
             ranges.append(private_pod_cidr(spec))
     assert ranges == ["10.200.0.0/16", "10.244.0.0/16", "172.29.0.0/16"]
+
+
+@pytest.mark.needs("root", "ip")
+def test_a_strict_rootless_cluster_gets_private_cluster_ips_that_hide_no_route() -> None:
+    def chosen_ranges(*excluded: str) -> tuple[str, ...]:
+        spec, sockets = choose(STRICT, (), excluded)
+        for reservation in sockets:
+            reservation.close()
+        return spec.pod_cidr, spec.service_cidr, spec.host_service_cidr
+
+    with own_network():
+        run("ip", "link", "set", "lo", "up")
+        assert chosen_ranges() == ("127.244.0.0/16", "10.96.0.0/16", "127.96.0.0/16")
+        second = ("127.243.0.0/16", "10.97.0.0/16", "127.97.0.0/16")
+        assert chosen_ranges("127.96.0.0/16") == second
+        with reserve("service_cidr", "127.96.0.0/16"):
+            assert chosen_ranges() == second
+        run("ip", "route", "add", "10.0.0.0/8", "dev", "lo")
+        assert chosen_ranges() == ("127.29.0.0/16", "172.28.0.0/16", "127.28.0.0/16")
+
+
+def test_load_balancers_stay_where_the_host_reaches_them() -> None:
+    spec = replace(STRICT, service_cidr="10.96.0.0/16")
+    assert (spec.load_balancer_range, load_balancer_problems(spec)) == ("127.96.240.0/20", [])
+
+
+@pytest.mark.parametrize("cidr", ["10.0.0.0/16", "10.244.0.0/16"])
+def test_private_cluster_ips_must_not_stand_for_a_used_loopback_range(cidr: str) -> None:
+    with pytest.raises(ClusterError, match="which is in use; choose another second byte"):
+        validate(replace(STRICT, service_cidr=cidr))
+
+
+def test_a_cluster_with_private_cluster_ips_cannot_move_to_the_host_network() -> None:
+    saved = replace(STRICT, service_cidr="10.96.0.0/16")
+    with pytest.raises(ClusterError, match=r"cannot reach this cluster's Service range 10\.96"):
+        refuse_unreachable_services(saved, replace(saved, strict=False, rootless_network="host"))
 
 
 def test_pods_stay_in_a_range_that_the_user_chose() -> None:

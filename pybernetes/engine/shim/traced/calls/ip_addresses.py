@@ -58,7 +58,8 @@ class IpAddresses:
 
     def __init__(self, spec: Spec) -> None:
         self._links_directory = spec.ports
-        self._ports = Ports(spec.diverted_ports or f"{spec.ports}/diverted", spec.high_ports)
+        diverted_ports = spec.diverted_ports or f"{spec.ports}/diverted"
+        self._ports = Ports(diverted_ports, spec.high_ports, spec.private_prefix)
         self._has_own_ip = bool(spec.ip)
         self._ip = inet_aton(spec.ip or "127.0.0.1")
         second_byte = (self._ip[1] - PRIVATE_LOCALHOST_OFFSET) % 256
@@ -118,7 +119,8 @@ class IpAddresses:
 
     def source_for(self, destination: bytes) -> bytes | None:
         """Return the address from which to connect, unless the kernel should choose."""
-        if self._has_own_ip and is_cluster_address(sockaddr.ipv4_text(destination)):
+        real_ip = self._ports.real_host(sockaddr.ipv4_text(destination))
+        if self._has_own_ip and is_cluster_address(real_ip):
             return sockaddr.with_port(sockaddr.with_ipv4(destination, self._ip), 0)
         return None
 
@@ -128,6 +130,8 @@ class IpAddresses:
         server = given
         if self._is_fixed_local_port(given):
             server = self._find_local_server(given, is_udp=is_udp)
+        elif self._ports.private_prefix and (named_ip := sockaddr.ipv4_text(given)):
+            server = sockaddr.with_ipv4(given, inet_aton(self._ports.real_host(named_ip)))
         real = server
         if ipv4 := sockaddr.ipv4_text(server):
             real_port = self._ports.real(ipv4, sockaddr.port(server), is_tcp=not is_udp)
