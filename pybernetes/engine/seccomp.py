@@ -16,17 +16,16 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final, NamedTuple
 
-from pybernetes.linux.memory_files import memory_file
-from pybernetes.linux.seccomp_bpf import (
-    ARCHITECTURE_OFFSET,
+from pybernetes.linux.classic_bpf import (
     JUMP_IF_AT_LEAST,
     JUMP_IF_EQUAL,
     JUMP_IF_GREATER,
     LOAD_WORD,
-    NUMBER_OFFSET,
     RETURN,
     instruction,
 )
+from pybernetes.linux.memory_files import memory_file
+from pybernetes.linux.seccomp_bpf import ARCHITECTURE_OFFSET, NUMBER_OFFSET
 from pybernetes.primitives.memo import memoized
 
 LIBRARY = "libseccomp.so.2"

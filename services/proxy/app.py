@@ -21,7 +21,7 @@ In a cluster that runs as root, pods are on a *host bridge*, in the host's netwo
 
 import asyncio
 import random
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, closing
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
@@ -74,6 +74,7 @@ from .relay.sockets import HighPorts, Network, is_local_address
 from .routes.trigger import Trigger
 from .routes.wiring import Proxy
 from .servicer import RoutesServicer
+from .sync.failure_events import FailureEvents
 from .sync.follower import Follower
 from .sync.service_warnings import ServiceWarnings
 from .sync.syncs import Syncs
@@ -111,12 +112,19 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     syncs = Syncs(clock)
     bound = Bound()
     predecessor = Predecessor.find(bound)
-    proxy = _create_shared_parts(config, client, tasks, resources, rootless=rootless, bound=bound)
-    network = proxy.engine.network
+    network = _create_network(config, rootless, bound, resources)
+    proxy = _create_shared_parts(config, client, tasks, network)
+    if predecessor is not None:
+        proxy.engine.share_listeners(True)
     routing = _create_routing(proxy, progress, syncs, resources)
     follower = routing.follower
     listeners = routing.listeners
     http_routes = routing.http_routes
+    if rootless is not None:
+        from .relay.rootless import BothNetworks
+
+        assert isinstance(network, BothNetworks)
+        network.relay_egress(proxy.engine, listeners, config.dns_address, config.dns_port)
     policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
@@ -156,15 +164,12 @@ def _create_shared_parts(
     config: Config,
     client: ObjectsClient,
     tasks: asyncio.TaskGroup,
-    resources: AsyncExitStack,
-    *,
-    rootless: RootlessNetwork | None,
-    bound: Bound,
+    network: Network,
 ) -> Proxy:
     """Create what most other parts need: the relay engine, informers and the event recorder."""
     load = Load()
     outliers = Outliers()
-    engine = _create_engine(config, rootless, load, outliers, bound, resources)
+    engine = Engine(load, outliers, network=network)
     informers = Informers(client, tasks, managed_fields=False, release=config.release)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
     return Proxy(
@@ -192,7 +197,19 @@ def _create_routing(
     # errors are reported.
     on_bind_error = http_routes.with_port_yielding(warnings.report_bind_error)
     rng = random.SystemRandom()
-    listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, rng, on_bind_error, port_rules)
+    failure_events = FailureEvents(proxy.events, proxy.informers, proxy.engine.network, progress)
+    proxy.tasks.create_task(failure_events.run(), name="failure-events")
+    proxy.engine.report_failure = failure_events.record
+    listeners = Listeners(
+        proxy.engine,
+        proxy.load,
+        proxy.outliers,
+        rng,
+        on_bind_error,
+        port_rules,
+        is_strict=config.strict,
+    )
+    listeners.on_departure = failure_events.on_departure
     resources.callback(listeners.stop)
     dns_ttl_s = KUBEADM_TTL_S if config.strict else TTL_S
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
@@ -206,6 +223,7 @@ def _create_routing(
         data_dir=config.data_dir,
         progress=progress,
         syncs=syncs,
+        lags=config.strict,
     )
     return _Routing(
         follower=follower,
@@ -233,42 +251,49 @@ def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None
     proxy.writers.start(firewall.run(), "firewall")
 
 
-def _create_engine(
-    config: Config,
-    rootless: RootlessNetwork | None,
-    load: Load,
-    outliers: Outliers,
-    bound: Bound,
-    resources: AsyncExitStack,
-) -> Engine:
-    """Create the relay engine, for the host's network and, if there is one, the pods' own."""
+def _create_network(
+    config: Config, rootless: RootlessNetwork | None, bound: Bound, resources: AsyncExitStack
+) -> Network:
+    """Create the source of sockets in the host's network and, if there is one, the pods' own."""
+    network: Network
     if rootless is None:
-        pods = IPv4Network(config.cluster_cidr)
+        network = _create_host_network(config, bound, resources)
+    else:
+        from .relay.rootless import BothNetworks  # most proxies have one network
 
-        def is_host(address: str) -> bool:
-            # A node's IP lies in the pod network, and is preserved as a source like a pod's.
-            return IPv4Address(address) not in pods and is_local_address(address)
-
-        client_addresses = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        host_network = Network(client_addresses, bound)
-        # Some clusters replace the ports that they cannot bind with higher ones.
-        if port_mapping := high_ports.of(config.rootless_network):
-            host_network = HighPorts(port_mapping, IPv4Network(config.service_cidr), bound)
-        # Cluster IPs outside 127.0.0.0/8 are made local by a route ("AnyIP"). An eBPF program then
-        # *steers* their connections to the listeners, which thus occupy none of the host's ports.
-        if anyip.is_needed(config.service_cidr):
-            from .relay.steering import attached  # only as root
-
-            host_network.steering = resources.enter_context(
-                attached(IPv4Network(config.service_cidr))
+        network = BothNetworks(rootless, bound)
+    if rootless is not None or has_host_bridge(config):
+        try:
+            network.wire = resources.enter_context(closing(network.open_wire()))
+        except OSError as error:
+            log.warning(
+                "Services accept connections before their pods do, and hide silent peers",
+                error=str(error),
+                hint="avoiding this needs CAP_NET_RAW, CAP_NET_ADMIN and socket filters",
             )
-        return Engine(load, outliers, network=host_network)
-    from .relay.rootless import BothNetworks  # most proxies have one network
+    return network
 
-    network = BothNetworks(rootless, bound)
-    engine = Engine(load, outliers, network=network)
-    network.relay_egress(engine, outliers, config.dns_address, config.dns_port)
-    return engine
+
+def _create_host_network(config: Config, bound: Bound, resources: AsyncExitStack) -> Network:
+    pods = IPv4Network(config.cluster_cidr)
+    services = IPv4Network(config.service_cidr)
+
+    def is_host(address: str) -> bool:
+        # A node's IP lies in the pod network, and is preserved as a source like a pod's.
+        return IPv4Address(address) not in pods and is_local_address(address)
+
+    client_addresses = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
+    network = Network(client_addresses, bound)
+    # Some clusters replace the ports that they cannot bind with higher ones.
+    if port_mapping := high_ports.of(config.rootless_network):
+        network = HighPorts(port_mapping, services, bound)
+    # Cluster IPs outside 127.0.0.0/8 are made local by a route ("AnyIP"). An eBPF program then
+    # *steers* their connections to the listeners, which thus occupy none of the host's ports.
+    if anyip.is_needed(config.service_cidr):
+        from .relay.steering import attached  # only as root
+
+        network.steering = resources.enter_context(attached(services))
+    return network
 
 
 async def _configure_host(proxy: Proxy) -> None:

@@ -120,12 +120,14 @@ class Lifecycle:
         # Let the old proxy go once we have claimed all its sockets. If some stay unclaimed, first
         # wait until all our caches have completed their initial lists.
         await predecessor.release(lambda: proxy.client.progress.wait(FIRST_REVISION, SETTLE_S))
+        proxy.engine.share_listeners(False)
 
     async def _freeze(self) -> None:
         """Stop changing sockets, files and the kernel, and free the status port."""
         log.info("passing the listening sockets to a new proxy")
         self._is_frozen = True
         self._proxy.writers.stop()
+        self._proxy.engine.share_listeners(True)
         self._listeners.freeze()
         self._http_routes.freeze()
         await self._status.drain(0)

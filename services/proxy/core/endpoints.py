@@ -25,6 +25,8 @@ class Endpoints:
     """
 
     def __init__(self, port: ServicePort, slices: Iterable[EndpointSlice], nodes: Nodes) -> None:
+        self.port = port
+        self.slices = tuple(slices)
         self._all_nodes = nodes
         self._ready_by_node: _Index = {}
         self._terminating_by_node: _Index = {}
@@ -32,7 +34,7 @@ class Endpoints:
         self._hinted_for_zone: _Index = {}
         all_have_node_hints = True
         all_have_zone_hints = True
-        for backend, endpoint in _backends(port, slices):
+        for backend, endpoint in _backends(port, self.slices):
             conditions = endpoint.conditions
             hints = endpoint.hints
             node = endpoint.node_name or ""
@@ -77,6 +79,10 @@ class Endpoints:
     def local(self, local_nodes: Collection[str]) -> Backends:
         """Return the backends under the traffic policy Local."""
         return self.ready_on(local_nodes) or _select(self._terminating_by_node, local_nodes)
+
+    def terminating(self) -> Backends:
+        """Return the terminating backends that still serve."""
+        return _select(self._terminating_by_node, self._terminating_by_node.keys())
 
     def ready_on(self, local_nodes: Collection[str]) -> Backends:
         """Return the ready backends on some nodes."""

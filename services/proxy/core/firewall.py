@@ -22,8 +22,17 @@ CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
 The proxy passes a client's IP to the rules of `nat` as the 32-bit priority of a socket. Lower
 values are real priorities or traffic control classes.
 """
+MUTED_PRIORITY: Final = 0x707962
+"""The priority of a socket whose packets are dropped; see `relay/silences.py`."""
+RELEASED: Final = 0x7079
+"""The urgent pointer of a SYN that the proxy has released; see `relay/handshakes.py`.
+
+TCP ignores that field in a SYN. A client that forges it is merely accepted before a backend is.
+"""
+URGENT_POINTER_OFFSET: Final = 18
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """The priority of our NAT chains: ahead of Docker's, as the first to translate wins."""
+TCP_PROTOCOL: Final = 6
 UDP_PROTOCOL: Final = 17
 VNI_OFFSET_BYTES = 12
 VNI_BYTES = 3
@@ -152,4 +161,19 @@ def nat(
         *nft.empty_table(table),
         *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, rules),
         *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [invalid]),
+        *relay_chain(table),
     ]
+
+
+def relay_chain(table: str) -> list[nft.Message]:
+    """Return the chain that the TCP relay needs in order to hold SYNs and to pass silence on."""
+    is_tcp = nft.protocol(TCP_PROTOCOL)
+    is_muted = nft.priority_as_address() + nft.compare(MUTED_PRIORITY.to_bytes(4))
+    urgent_pointer = nft.transport_bytes(URGENT_POINTER_OFFSET, length=2)
+    is_released = urgent_pointer + nft.compare(RELEASED.to_bytes(2))
+    rules = [
+        is_muted + is_tcp + nft.verdict(nft.DROP),
+        # A released SYN has passed NAT already. Conntrack would take it for another connection.
+        is_tcp + is_released + nft.notrack(),
+    ]
+    return nft.base_chain(table, "output", "filter", nft.OUTPUT, nft.PRIORITY_RAW, rules)

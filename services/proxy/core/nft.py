@@ -334,6 +334,11 @@ def verdict(code: int, chain: str = "") -> bytes:
     return expression("immediate", operands)
 
 
+def notrack() -> bytes:
+    """Keep the packet out of connection tracking, and so out of NAT."""
+    return expression("notrack", {})
+
+
 def snat() -> bytes:
     """Change the source to the address that was loaded last."""
     return expression(

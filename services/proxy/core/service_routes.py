@@ -114,7 +114,7 @@ class ServiceRoutes:
                 ):
                     clients = self._clients_by_node(endpoints.cluster)
                     self._request_port(
-                        Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST
+                        Rank.PUBLISHED, endpoints, address, host_port, clients, Origin.HOST
                     )
             if spec.health_check_node_port:
                 for name in self._nodes.local_names:
@@ -136,9 +136,9 @@ class ServiceRoutes:
             by_client = self._clients_by_node(
                 endpoints.local if is_internal_policy_local else endpoints.cluster
             )
-            self._request_port(Rank.ALLOCATED, port, address, port.port, by_client, origin)
+            self._request_port(Rank.ALLOCATED, endpoints, address, port.port, by_client, origin)
         else:
-            self._request_port(Rank.ALLOCATED, port, address, port.port, backends, origin)
+            self._request_port(Rank.ALLOCATED, endpoints, address, port.port, backends, origin)
 
     def _add_node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
@@ -150,10 +150,14 @@ class ServiceRoutes:
                 clients = Clients(
                     self._nodes, by_node={name: cluster, HOST: local or cluster}, others=local
                 )
-            self._request_port(Rank.ALLOCATED, port, node.address, port.node_port, clients)
+            self._request_port(
+                Rank.ALLOCATED, endpoints, node.address, port.node_port, clients, is_external=True
+            )
         external = self._external_clients(endpoints)
         for address in self._nodes.machine_ips:
-            self._request_port(Rank.ALLOCATED, port, address, port.node_port, external)
+            self._request_port(
+                Rank.ALLOCATED, endpoints, address, port.node_port, external, is_external=True
+            )
 
     def _add_external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
         ingress = self._service.status.load_balancer.ingress
@@ -168,7 +172,9 @@ class ServiceRoutes:
                 )
             else:
                 allowed = restricted if address in load_balancer_ips else clients
-                self._request_port(rank, port, address, port.port, allowed, Origin.EXTERNAL)
+                self._request_port(
+                    rank, endpoints, address, port.port, allowed, Origin.EXTERNAL, is_external=True
+                )
 
     def _address_problem(self, text: str, rank: Rank) -> str:
         """Return why an external or load balancer IP must not be served, or "" if it may be."""
@@ -240,14 +246,16 @@ class ServiceRoutes:
     def _request_port(
         self,
         rank: Rank,
-        service_port: ServicePort,
+        endpoints: Endpoints,
         address: str,
         front_port: int,
         clients: Clients | Backends,
         origin: Origin = Origin.CLUSTER,
+        *,
+        is_external: bool = False,
     ) -> None:
         """Request a route that serves a port of the Service at `address` and `front_port`."""
-        front = Front(address, front_port, service_port.protocol or TCP)
+        front = Front(address, front_port, endpoints.port.protocol or TCP)
         if rank is not Rank.ALLOCATED and (address, front_port) in self._nodes.agents:
             self._results.append(
                 Refusal(self._service_name, f"{front} is the port of a node agent")
@@ -261,12 +269,15 @@ class ServiceRoutes:
             backends = clients
         self._request_route(
             rank,
-            service_port.name,
+            endpoints.port.name,
             front,
             backends,
             affinity_s=_affinity_s(self._service),
             clients=client_rules,
             origin=origin,
+            terminating=() if front.protocol == TCP else endpoints.terminating(),
+            is_masqueraded=is_external and not self._is_external_policy_local,
+            slices=endpoints.slices,
         )
 
     def _request_route(

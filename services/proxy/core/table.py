@@ -7,9 +7,11 @@ winner for each. An update costs only as much as the frontends that it changes.
 import heapq
 import ipaddress
 from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
 
+from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 
@@ -119,6 +121,12 @@ class Route:
     origin: Origin = Origin.CLUSTER
     local_endpoints: int | None = None
     """Set for a healthCheckNodePort, which reports this number and has no backends."""
+    terminating: Backends = ()
+    """For UDP, the terminating backends that still serve. Open flows stay with them."""
+    is_masqueraded: bool = False
+    """Whether kube-proxy would replace the client's address with the node's."""
+    slices: tuple[EndpointSlice, ...] = field(default=(), compare=False, repr=False)
+    """The EndpointSlices that the backends came from, in which events find a pod's name."""
 
     @property
     def needs_listener(self) -> bool:

@@ -14,7 +14,8 @@ from mmap import MAP_PRIVATE, mmap
 from pybernetes.linux.libc import libc
 from pybernetes.logs import get_logger
 
-from ..relay.datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX, Address
+from ..relay.datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX
+from ..relay.packets import Address
 
 ADDRESS_BYTES = 16
 """The size of a `sockaddr_in`."""

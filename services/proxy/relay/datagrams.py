@@ -8,17 +8,21 @@ backend for a while. `Network` creates the sockets, and excludes backends that N
 """
 
 import asyncio
+import errno
 import socket
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from pybernetes.logs import get_logger
 
 from ..core.balancer import Balancer, Load
+from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import UDP, Backend
-from .sockets import HOST, Network, connected_datagram_socket
+from . import packets
+from .packets import Address
+from .sockets import HOST, Network, Place, connected_datagram_socket
 
 IDLE_S: Final = 120.0
 """An idle flow is closed after this long, and its client may then get another backend."""
@@ -30,15 +34,21 @@ DATAGRAMS_MAX: Final = 64
 """Datagrams read from one socket per callback, for fairness."""
 DATAGRAM_BYTES_MAX: Final = 65_535
 
-Address = tuple[str, int]
-
 log = get_logger("datagrams")
 
 
 class _Flow:
     """One client's flow. `front` is the listening socket."""
 
-    __slots__ = ("backend", "backend_sock", "client", "front", "used_s")
+    __slots__ = (
+        "backend",
+        "backend_sock",
+        "client",
+        "front",
+        "has_response",
+        "is_reported",
+        "used_s",
+    )
 
     def __init__(
         self, front: socket.socket, client: Address, backend_sock: socket.socket, backend: Backend
@@ -47,6 +57,8 @@ class _Flow:
         self.client = client
         self.backend_sock = backend_sock
         self.backend = backend
+        self.has_response = False
+        self.is_reported = False
         self.used_s = 0.0
 
 
@@ -54,24 +66,30 @@ class Datagrams:
     """Carries datagrams between clients and backends."""
 
     def __init__(self, load: Load, outliers: Outliers, network: Network = HOST) -> None:
+        self.report_failure: Callable[[Failure], None] = lambda failure: None
+        """A hook that is called for each flow that its backend refuses."""
         self._network = network
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
         self._balancers_by_front: dict[socket.socket, Balancer] = {}
+        self._fronts_on_wire: set[socket.socket] = set()
         self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
         """The active flows, in LRU order."""
         self._sweep_timer: asyncio.TimerHandle | None = None
 
-    def open(self, sock: socket.socket, balancer: Balancer) -> None:
+    def open(self, sock: socket.socket, balancer: Balancer, place: Place | None = None) -> None:
         """Take ownership of a bound, non-blocking socket and serve it."""
         self._balancers_by_front[sock] = balancer
+        if place is not None and self._network.is_wire_at(place):
+            self._fronts_on_wire.add(sock)
         self._loop.add_reader(sock, self._relay_from_clients, sock)
 
     def close(self, sock: socket.socket) -> None:
         """Close a frontend socket and its flows."""
         self._loop.remove_reader(sock)
         del self._balancers_by_front[sock]
+        self._fronts_on_wire.discard(sock)
         flows = [flow for flow in self._flows.values() if flow.front is sock]
         for flow in flows:
             self._close_flow(flow)
@@ -123,22 +141,41 @@ class Datagrams:
                 self._on_refused(flow)
                 return
             self._outliers.record_success(flow.backend)
+            if not flow.has_response:
+                flow.has_response = True
+                self._balancers_by_front[flow.front].record_served(flow.client[0], flow.backend)
             try:
                 flow.front.sendto(data, flow.client)
             except OSError as error:
                 log.debug("response dropped", error=str(error))
 
     def _on_refused(self, flow: _Flow) -> None:
-        """Eject a backend that refused a datagram; the client's next one picks a new backend."""
-        self._outliers.record_failure(flow.backend, self._loop.time())
-        self._close_flow(flow)
+        """Pass a backend's refusal of a datagram on, or hide it if there is another backend.
+
+        Unless the balancer is strict, the client's next datagram picks a backend again.
+        """
+        now_s = self._loop.time()
+        client_ip, _ = flow.client
+        balancer = self._balancers_by_front[flow.front]
+        self._outliers.record_failure(flow.backend, now_s)
+        is_hidden = balancer.has_alternative(client_ip, now_s, tried=(flow.backend,))
+        wire = self._network.wire
+        if not is_hidden and wire is not None and flow.front in self._fronts_on_wire:
+            wire.send(packets.datagram_refusal(flow.client, flow.front.getsockname()), client_ip)
+        if not flow.is_reported:
+            flow.is_reported = True
+            self.report_failure(
+                Failure(balancer.route, flow.backend, errno.ECONNREFUSED, is_hidden)
+            )
+        if not balancer.is_strict:
+            self._close_flow(flow)
 
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
         balancer = self._balancers_by_front[front]
         flow = self._flows.get((front, client))
         if flow is not None:
-            if balancer.has(flow.backend):
+            if balancer.has(flow.backend) or flow.backend in balancer.route.terminating:
                 self._touch(flow)
                 return flow
             self._close_flow(flow)
@@ -149,7 +186,8 @@ class Datagrams:
         if len(self._flows) >= FLOWS_MAX:
             self._close_flow(next(iter(self._flows.values())))
         try:
-            sock = connected_datagram_socket(self._network, backend, client_ip)
+            source_ip = "" if balancer.masquerades else client_ip
+            sock = connected_datagram_socket(self._network, backend, source_ip)
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None

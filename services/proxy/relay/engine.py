@@ -1,46 +1,38 @@
-"""The TCP relay: accepts clients, connects them to backends, and dispatches socket events.
+"""The TCP relay: accepts clients, pairs them with backends, and dispatches socket events.
 
-A relayed connection has two *sides*, the client's socket and the backend's. Once both are
-connected, `streams` copies the data. All sockets are in one epoll, which the asyncio loop watches;
-the handling of one batch of its events is a *turn*.
+A relayed connection has two *sides*, the client's socket and the backend's. All sockets are in one
+epoll, which the asyncio loop watches; the handling of one batch of its events is a *turn*.
 
-`streams.pump(side)` relays what a side has received to the other side, its `peer`. What a side
-cannot send yet waits in its `pending` buffer or in a pipe (`piped_bytes`), until `streams.flush`.
-Closing or resetting a side removes it from `_sides` and sets its `peer` to None. Its socket stays
-open until `streams.close_sockets`, which also sets `streams.idle` when no side is left.
+The aim is that neither end notices the relay. A connection passes through four parts:
 
-A listener's *chooser* picks the backend for each client. `Load` counts the open connections of each
-backend, and `Outliers` ejects backends that fail. Nothing is read from a client before a backend
-has accepted the connection, so a backend that refuses or times out is replaced transparently.
+1. `handshakes` holds the client's SYN.
+2. `dialer` connects to a backend. The client is then accepted, and the two sides are paired.
+3. `streams` copies the data, and passes EOF, resets and backpressure on.
+4. `silences` passes it on when an end stops answering.
 
-Differs from kube-proxy: the kernel completes the client's handshake first, so a refusal by every
-backend reaches the client as a reset.
+The first and the last need the network's `Wire`.
+
+Differs: without it, the kernel completes the client's handshake first, so a refusal by every
+backend reaches the client as a reset. The kernel also answers keepalive probes.
 """
 
 import asyncio
-import errno
-import os
 import select
 import socket
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Load
+from ..core.balancer import Balancer, Load
+from ..core.failures import Failure
 from ..core.outliers import Outliers
-from .sides import Chooser, ChooserOf, Listener, Side
-from .sockets import HOST, Network, keep_alive
+from . import syn_filters
+from .dialer import CONNECT_TIMEOUT_S, EXHAUSTION_ERRNOS, Dialer
+from .handshakes import Handshakes
+from .sides import BalancerOf, Dial, Listener, Side
+from .silences import Silences
+from .sockets import HOST, Network, Place, has_been_connected, keep_alive
 from .streams import Streams
-
-CONNECT_TIMEOUT_S = 1.0
-"""The connect timeout if another healthy backend is available."""
-
-CONNECT_TIMEOUT_MAX_S = 10.0
-"""The connect timeout otherwise: SYNs are resent after 1, 3 and 7 s, and a backlog can drain."""
-
-TRIES_MAX = 5
-"""Maximum number of backends tried per connection."""
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
@@ -53,10 +45,7 @@ RDHUP = select.EPOLLRDHUP
 ERR = select.EPOLLERR
 HUP = select.EPOLLHUP
 STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
-
-_EXHAUSTION_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_LOCAL_ERRNOS = _EXHAUSTION_ERRNOS | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
-"""Connect errors that are this host's fault, and so do not count against the backend."""
+READ_EVENTS = IN | RDHUP | HUP | ERR
 
 log = get_logger("engine")
 
@@ -73,16 +62,20 @@ class Engine:
         network: Network = HOST,
     ) -> None:
         self.network = network
+        self.report_failure: Callable[[Failure], None] = lambda failure: None
+        """A hook that is called for each connection that fails, or would on Kubernetes."""
         self._loop = asyncio.get_running_loop()
-        self._load = load
-        self._outliers = outliers
-        self._connect_timeout_s = connect_timeout_s
         self._epoll = select.epoll()
         self._listeners: dict[int, Listener] = {}
         self._streams = Streams(load)
         self._sides = self._streams.sides
-        self._connect_deadlines: deque[tuple[float, Side]] = deque()  # the earliest first
-        self._connect_timer: asyncio.TimerHandle | None = None
+        self._dialer = Dialer(self, self._streams, load, outliers, connect_timeout_s)
+        self._handshakes: Handshakes | None = None
+        self._silences: Silences | None = None
+        if network.wire is not None:
+            self._handshakes = Handshakes(network.wire, self._dialer, self.call_later)
+            self._silences = Silences(network.wire, self._streams, self.call_later)
+            self._epoll.register(network.wire.copies, IN)
         self._next_turn: asyncio.Handle | None = None
         self._crashed: asyncio.Future[None] = self._loop.create_future()
 
@@ -91,9 +84,9 @@ class Engine:
         """The number of open client and backend sockets."""
         return len(self._sides)
 
-    def choosers(self) -> Iterator[Chooser]:
-        """Yield the chooser of each open connection."""
-        return (side.chooser for side in self._sides.values() if side.chooser is not None)
+    def balancers(self) -> Iterator[Balancer]:
+        """Yield the balancer of each open connection."""
+        return (side.balancer for side in self._sides.values() if side.balancer is not None)
 
     async def run(self) -> None:
         """Serve until cancelled; every connection is reset then."""
@@ -104,22 +97,44 @@ class Engine:
             self._loop.remove_reader(self._epoll.fileno())
             self._stop()
 
-    def open(self, sock: socket.socket, chooser: Chooser) -> None:
-        """Take ownership of a non-blocking listening socket and accept its connections."""
-        self.open_transparent(sock, lambda _: chooser)
+    # -- listeners
 
-    def open_transparent(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
-        """Like `open`, but call `chooser_of` with each accepted socket to get its chooser."""
-        self._listeners[sock.fileno()] = Listener(sock, chooser_of)
+    def listen(self, place: Place) -> socket.socket:
+        """Return a listening socket for `open`, which needs the same place. Raises OSError."""
+        handshakes = self._handshakes
+        if handshakes is None or handshakes.is_paused or not self.network.is_wire_at(place):
+            return self.network.listen(place)
+        return self.network.listen(place, prepare=syn_filters.drop_new_syns)
+
+    def open(self, sock: socket.socket, balancer: Balancer, place: Place | None = None) -> None:
+        """Take ownership of a non-blocking listening socket and accept its connections."""
+        self.open_transparent(sock, lambda _: balancer, place)
+
+    def open_transparent(
+        self, sock: socket.socket, balancer_of: BalancerOf, place: Place | None = None
+    ) -> None:
+        """Like `open`, but call `balancer_of` for each connection."""
+        listener = Listener(sock, balancer_of)
+        self._listeners[sock.fileno()] = listener
         self._epoll.register(sock.fileno(), IN)
+        if self._handshakes is not None and place is not None and self.network.is_wire_at(place):
+            listener.address = (place.address, place.port)
+            self._handshakes.add(listener)
 
     def close(self, sock: socket.socket) -> None:
         """Accept pending connections, then stop listening; established ones stay open."""
         if (listener := self._listeners.get(sock.fileno())) is None:
             return  # `drain` has closed it already
         self._accept(listener)
+        if self._handshakes is not None and listener.address is not None:
+            self._handshakes.remove(listener)
         self._close_listener(sock)
         self._streams.close_sockets()
+
+    def share_listeners(self, are_shared: bool) -> None:
+        """Say whether another proxy accepts from the same listening sockets, as in a handover."""
+        if self._handshakes is not None:
+            self._handshakes.set_paused(are_shared)
 
     async def drain(self) -> None:
         """Stop listening everywhere and return once the last connection has ended."""
@@ -129,45 +144,62 @@ class Engine:
 
     # -- event dispatch
 
+    def call_later(self, delay_s: float, work: Callable[[], None]) -> asyncio.TimerHandle:
+        """Schedule work as a turn of its own. It is skipped once the engine has stopped."""
+        return self._loop.call_later(delay_s, self._run_turn, work)
+
+    def watch_events(self, side: Side) -> None:
+        """Start to dispatch the events of a socket. Data that is waiting causes one at once."""
+        self._epoll.register(side.fd, STREAM_EVENTS)
+
     def _turn(self) -> None:
-        """Handle all ready events. An exception here fails the task, and so the process."""
+        self._run_turn(self._handle_events)
+
+    def _run_turn(self, work: Callable[[], None]) -> None:
+        """Do work that may close sides. An exception here fails the task, and so the process."""
         if self._crashed.done() or self._epoll.closed:
             return
         try:
-            if self._next_turn is not None:
-                self._next_turn.cancel()
-                self._next_turn = None
-            for fd, events in self._epoll.poll(0, EVENTS_MAX):
-                self._dispatch(fd, events)
-            # Sides that stopped with data left to read get no new event, as epoll is
-            # edge-triggered.
-            if self._streams.unfinished:
-                unfinished = self._streams.unfinished
-                self._streams.unfinished = {}
-                for side in unfinished:
-                    self._streams.pump(side, until_empty=True)
+            work()
             self._streams.close_sockets()
-            if self._streams.unfinished:
-                self._next_turn = self._loop.call_soon(self._turn)
         except Exception as error:
             self._crashed.set_exception(error)
 
+    def _handle_events(self) -> None:
+        streams = self._streams
+        if self._next_turn is not None:
+            self._next_turn.cancel()
+            self._next_turn = None
+        for fd, events in self._epoll.poll(0, EVENTS_MAX):
+            self._dispatch(fd, events)
+        # Sides that stopped with data left to read get no new event, as epoll is edge-triggered.
+        if streams.unfinished:
+            unfinished = streams.unfinished
+            streams.unfinished = {}
+            for side in unfinished:
+                streams.pump(side, until_empty=True)
+        if streams.unfinished:
+            self._next_turn = self._loop.call_soon(self._turn)
+        if streams.awaited:
+            assert self._silences is not None
+            self._silences.schedule_check()
+
     def _dispatch(self, fd: int, events: int) -> None:
-        """Handle the events of one socket: a listener, a connecting backend, or an open side."""
+        """Handle the events of one socket: a side, a listener, or the wire."""
         side = self._sides.get(fd)
         if side is None:
-            listener = self._listeners.get(fd)
-            if listener is not None:
+            if (listener := self._listeners.get(fd)) is not None:
                 self._accept(listener)
+            elif self._handshakes is not None and fd == self._handshakes.fd:
+                self._handshakes.read_syns()
             return
-        if not side.is_connected:
-            if events & (ERR | HUP):
-                error_number = side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-                self._on_connect_failed(side, error_number)
+        if side.dial is not None:
+            self._on_dial_events(side.dial, side, events)
+            if side.peer is None:
                 return
-            if not events & OUT:
-                return
-            self._on_connected(side)
+        if side.doubt is not None and events & READ_EVENTS:
+            assert self._silences is not None
+            self._silences.on_event(side, is_error=bool(events & ERR))
         # Before EOF, the read below reports an error, after the buffered data. After EOF, nothing
         # reads the socket any more.
         if events & ERR and side.is_at_eof:
@@ -175,30 +207,39 @@ class Engine:
             return
         if events & OUT and (side.pending is not None or side.piped_bytes):
             self._streams.flush(side)
-        if events & (IN | RDHUP | HUP | ERR):
+        if events & READ_EVENTS:
             side.is_ending = (events & (RDHUP | ERR)) == RDHUP  # a FIN, and no error
             self._streams.pump(side, until_empty=bool(events & (RDHUP | HUP | ERR)))
 
     # -- connection setup
 
     def _accept(self, listener: Listener) -> None:
+        handshakes = self._handshakes
+        if handshakes is not None and handshakes.holds(listener):
+            # A retransmitted SYN would start a second dial if it were read after the accept.
+            handshakes.read_syns()
         for _ in range(ACCEPTS_MAX):
             try:
-                sock, (client_ip, _) = listener.sock.accept()
+                sock, address = listener.sock.accept()
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in _EXHAUSTION_ERRNOS:
+                if error.errno in EXHAUSTION_ERRNOS:
                     self._pause_accepting(listener, error)
                     return
                 continue  # the client has already disconnected; see accept(2)
             sock.setblocking(False)
-            client = Side(sock, sock.fileno())
-            self._sides[client.fd] = client
-            client.chooser = listener.chooser_of(sock)
-            client.client_ip = client_ip
-            self._streams.idle.clear()
-            self._connect(client)
+            client = Side(sock, sock.fileno(), listener.address is not None)
+            self._streams.add(client)
+            dial = None if handshakes is None else handshakes.take(listener, address)
+            if dial is not None:
+                dial.client = client
+                if dial.is_connected:
+                    self._pair(dial)
+            elif (balancer := listener.balancer_of(sock)) is not None:
+                self._dialer.connect(Dial(listener, balancer, address[0], client))
+            else:
+                self._streams.reset(client)
 
     def _pause_accepting(self, listener: Listener, error: OSError) -> None:
         log.error("cannot accept", error=str(error), sockets=len(self._sides))
@@ -211,119 +252,58 @@ class Engine:
 
         self._loop.call_later(ACCEPT_PAUSE_S, resume)
 
-    def _connect(self, client: Side) -> None:
-        """Try the next backend, or reset the client if there is none."""
-        client.peer = None
-        assert client.chooser is not None
-        now_s = self._loop.time()
-        backend = None
-        if len(client.tried) < TRIES_MAX:
-            backend = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
-            if backend is None:  # as a last resort, retry a backend that was only slow
-                backend = client.timed_out
-                client.timed_out = None
-        if backend is None:
-            self._streams.reset(client)
-            return
-        client.tried += (backend,)
-        try:
-            sock = self.network.socket_to(backend.address, client.client_ip, socket.SOCK_STREAM)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # Delay the handshake's final ACK until `_on_connected`, to piggyback it on the client's
-            # first bytes.
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
-        except OSError as error:
-            log.error("cannot connect", error=str(error), sockets=len(self._sides))
-            self._streams.reset(client)
-            return
-        backend_side = Side(sock, sock.fileno())
-        self._sides[backend_side.fd] = backend_side
-        backend_side.is_connected = False
-        backend_side.backend = backend
-        backend_side.started_s = now_s
+    def _on_dial_events(self, dial: Dial, backend_side: Side, events: int) -> None:
+        """Handle the events of a backend's side that is not paired yet."""
+        if not dial.is_connected:
+            # A backend that has accepted and then reset is no failed dial: its reset is relayed.
+            if events & (ERR | HUP) and not has_been_connected(backend_side.sock):
+                error_number = backend_side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                self._dialer.on_connect_failed(dial, error_number)
+                return
+            if not events & OUT:
+                return
+            self._dialer.on_connected(dial)
+            if self._handshakes is not None:
+                self._handshakes.on_connected(dial)
+        if dial.client is not None:
+            self._pair(dial)
+        elif events & READ_EVENTS:
+            dial.has_early_events = True
+
+    def _pair(self, dial: Dial) -> None:
+        """Start relaying, now that both the client and the backend are connected."""
+        client = dial.client
+        backend_side = dial.backend_side
+        assert client is not None
+        assert backend_side is not None
+        backend_side.dial = None
         backend_side.peer = client
         client.peer = backend_side
-        self._load.opened(backend)
-        error_number = sock.connect_ex(backend)
-        if error_number not in (0, errno.EINPROGRESS):
-            self._on_connect_failed(backend_side, error_number)
-            return
-        self._epoll.register(backend_side.fd, STREAM_EVENTS)
-        self._connect_deadlines.append((now_s + self._connect_timeout_s, backend_side))
-        if self._connect_timer is None:
-            self._connect_timer = self._loop.call_later(
-                self._connect_timeout_s, self._on_connect_timer
-            )
-
-    def _on_connected(self, backend_side: Side) -> None:
-        """Start relaying, now that the backend has accepted the connection."""
-        client = backend_side.peer
-        assert client is not None
-        assert backend_side.backend is not None
-        backend_side.is_connected = True
-        self._outliers.record_success(backend_side.backend)
+        client.balancer = dial.balancer
         self._streams.copy(client, backend_side, until_empty=False)
-        if backend_side.peer is not None:  # the copy has not ended the connection
-            backend_side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
-            self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once if data is waiting
+        if backend_side.peer is None:  # the copy has ended the connection
+            return
+        backend_side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        self.watch_events(client)
+        if dial.has_early_events:
+            self._epoll.modify(backend_side.fd, STREAM_EVENTS)  # reports them again
 
-    def _on_connect_failed(self, backend_side: Side, error_number: int) -> None:
-        """Give up on a backend, and try the next."""
-        client = backend_side.peer
-        backend = backend_side.backend
-        assert client is not None
-        assert backend is not None
-        self._streams.close_side(backend_side)
-        if error_number not in _LOCAL_ERRNOS:
-            self._outliers.record_failure(backend, self._loop.time())
-        log.debug(
-            "backend refused",
-            backend=f"{backend.address}:{backend.port}",
-            error=os.strerror(error_number),
-        )
-        self._connect(client)
+    def on_dial_failed(self, dial: Dial, error_number: int) -> None:
+        """Pass the error of a dial's last attempt on to the client."""
+        if dial.client is not None:
+            self._streams.reset(dial.client)
+        if self._handshakes is not None:
+            self._handshakes.on_failed(dial, error_number)
 
-    def _on_connect_timer(self) -> None:
-        self._connect_timer = None
-        try:
-            self._time_out_connects()
-        except Exception as error:
-            self._crashed.set_exception(error)
-
-    def _time_out_connects(self) -> None:
-        """Fail over from backends whose connect has timed out."""
-        now_s = self._loop.time()
-        deadlines = self._connect_deadlines
-        while deadlines:
-            deadline_s, backend_side = deadlines[0]
-            is_still_connecting = backend_side.peer is not None and not backend_side.is_connected
-            if is_still_connecting and now_s < deadline_s:
-                break
-            deadlines.popleft()
-            if backend_side.peer is None:  # the connection has ended
-                continue
-            if backend_side.is_connected:
-                # Keepalive is enabled only here, since most connections end before it matters.
-                keep_alive(backend_side.sock)
-            elif self._has_alternative(backend_side.peer, now_s):
-                backend_side.peer.timed_out = backend_side.backend
-                self._on_connect_failed(backend_side, errno.ETIMEDOUT)
-            elif now_s - backend_side.started_s >= CONNECT_TIMEOUT_MAX_S:
-                self._on_connect_failed(backend_side, errno.ETIMEDOUT)
+    def on_lasting(self, backend_side: Side) -> None:
+        """Start to look for dead ends of a connection. Most connections are over before that."""
+        assert backend_side.peer is not None
+        for side in (backend_side, backend_side.peer):
+            if side.is_on_wire:
+                assert self._silences is not None
+                self._silences.watch(side)
             else:
-                deadlines.append((now_s + self._connect_timeout_s, backend_side))
-        if deadlines and self._connect_timer is None:
-            next_deadline_s, _ = deadlines[0]
-            self._connect_timer = self._loop.call_later(
-                next_deadline_s - now_s, self._on_connect_timer
-            )
-        self._streams.close_sockets()
-
-    def _has_alternative(self, client: Side, now_s: float) -> bool:
-        """Return whether a waiting client has an untried backend that is not ejected."""
-        assert client.chooser is not None
-        other = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
-        return other is not None and not self._outliers.is_ejected(other, now_s)
+                keep_alive(side.sock)
 
     # -- shutdown
 
@@ -339,8 +319,7 @@ class Engine:
         for side in list(self._sides.values()):
             self._streams.reset(side)
         self._streams.close_sockets()
-        for timer in (self._connect_timer, self._next_turn):
-            if timer is not None:
-                timer.cancel()
+        if self._next_turn is not None:
+            self._next_turn.cancel()
         self._streams.pipes.close()
         self._epoll.close()

@@ -55,6 +55,8 @@ class Listeners:
         rng: random.Random,
         report: Report,
         rules: PortRules | None = None,
+        *,
+        is_strict: bool = False,
     ) -> None:
         """Without `rules`, which intercept traffic, only this machine's addresses are served."""
         self.routes: dict[Front, Route] = {}
@@ -63,9 +65,13 @@ class Listeners:
         """A hook that `apply` calls with the frontends whose routes have changed."""
         self.on_release: Callable[[Front], None] = lambda front: None
         """A hook that is called with each frontend that leaves the table."""
+        self.on_departure: Callable[[Balancer, Route, Backend], None] = lambda *departure: None
+        """A hook that is called with each backend that leaves a route in use, and the old route."""
+        self._is_strict = is_strict
         self._loop = asyncio.get_running_loop()
         self._engine = engine
         self._datagrams = Datagrams(load, outliers, engine.network)
+        self._datagrams.report_failure = engine.report_failure
         self._load = load
         self._outliers = outliers
         self._rng = rng
@@ -89,10 +95,16 @@ class Listeners:
         """Return why a frontend cannot be bound; empty if it is served."""
         return self._bind_errors.get(front, "")
 
+    def balancer_of(self, front: Front) -> Balancer | None:
+        """Return the balancer of a frontend that is served and has backends."""
+        balancer = self._balancers.get(front)
+        is_served = balancer is not None and balancer.route.backends and not self.error(front)
+        return balancer if is_served else None
+
     def connections(self, fronts: Iterable[Front]) -> list[int]:
         """Count the open connections or flows of each given frontend."""
         # Both relays yield the balancer of each of their open connections or flows.
-        counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
+        counts = Counter(chain(self._engine.balancers(), self._datagrams.balancers()))
         balancers = map(self._balancers.get, fronts)  # a frontend without backends has no balancer
         return [0 if balancer is None else counts[balancer] for balancer in balancers]
 
@@ -108,9 +120,11 @@ class Listeners:
             if route is None or not route.needs_listener:
                 continue
             if front in self._balancers:
-                self._balancers[front].swap(route)
+                self._swap_route(self._balancers[front], route)
             else:
-                self._balancers[front] = Balancer(route, self._load, self._outliers, self._rng)
+                self._balancers[front] = Balancer(
+                    route, self._load, self._outliers, self._rng, is_strict=self._is_strict
+                )
                 self._open_front(front)
         self._outliers.retain(self._route_counts)
         self._retry_later()
@@ -140,6 +154,13 @@ class Listeners:
             self._health_checks.stop()
         if self._retry_timer is not None:
             self._retry_timer.cancel()
+
+    def _swap_route(self, balancer: Balancer, route: Route) -> None:
+        old_route = balancer.route
+        balancer.swap(route)
+        if balancer.served_count and route.front.protocol != UDP and not self._is_strict:
+            for backend in set(old_route.backends).difference(route.backends):
+                self.on_departure(balancer, old_route, backend)
 
     def _record_route(self, front: Front, route: Route | None) -> None:
         """Record a frontend's new route, or its removal, without touching its sockets."""
@@ -180,20 +201,22 @@ class Listeners:
     def _listen(self, route: Route, place: Place) -> None:
         """Bind one socket, and hand it to the TCP relay, the UDP relay or the health checks."""
         front = route.front
+        is_health_check = route.local_endpoints is not None  # a Service's healthCheckNodePort
         if front.protocol == UDP:
             sock = self._engine.network.listen_for_datagrams(place, RECEIVE_BYTES)
-        else:
+        elif is_health_check:
             sock = self._engine.network.listen(place)
+        else:
+            sock = self._engine.listen(place)
         try:
             self._intercept(route, sock)
         except OSError:
             sock.close()
             raise
         carrier: Datagrams | Engine | HealthChecks
-        is_health_check = route.local_endpoints is not None  # a Service's healthCheckNodePort
         if not is_health_check:
             carrier = self._datagrams if front.protocol == UDP else self._engine
-            carrier.open(sock, self._balancers[front])
+            carrier.open(sock, self._balancers[front], place)
         else:
             from . import health_checks  # imported lazily: few clusters have a healthCheckNodePort
 

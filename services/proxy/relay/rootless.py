@@ -6,9 +6,8 @@ backend is in. Nothing routes between the two. So when a pod opens a TCP connect
 another machine, DNAT sends it to the proxy's *egress relay*, which reopens it from the host.
 """
 
+import random
 import socket
-import struct
-from collections.abc import Collection
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
@@ -24,20 +23,24 @@ from pybernetes.linux.rootless_network import (
 from pybernetes.logs import get_logger
 
 from ..core import firewall, nft
+from ..core.balancer import Balancer, Load
 from ..core.outliers import Outliers
-from ..core.table import LOOPBACK, Backend, Front
+from ..core.table import LOOPBACK, Backend, Front, Inconsistent, Route
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
 from .bound import Bound
 from .engine import Engine
+from .listeners import Listeners
+from .packets import Syn
 from .sockets import Network, Place
+from .wire import Wire, host_socket, original_destination
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
 """The egress relay's port on 127.0.0.1 in the bridge's namespace, where nothing else listens."""
 DNS_PORT: Final = 53
-SO_ORIGINAL_DST: Final = 80
-SOCKADDR_IN: Final = struct.Struct(">2xH4s8x")
+_UNUSED_RNG: Final = random.Random()
+"""A balancer with one backend draws nothing."""
 
 log = get_logger("rootless")
 
@@ -69,6 +72,20 @@ class BothNetworks(Network):
         on_host = super().places(host_front)
         return [Place(front.address, front.port, self._pod_network_socket), *on_host]
 
+    def open_wire(self) -> Wire:
+        return Wire(self._wire_socket)
+
+    def is_on_wire(self, backend_ip: str) -> bool:
+        return self.wire is not None and self._rootless.has(backend_ip)
+
+    def is_wire_at(self, place: Place) -> bool:
+        return self.wire is not None and place.create is not host_socket
+
+    def _wire_socket(self, kind: int, protocol: int) -> socket.socket:
+        if not protocol:
+            return self._pod_network_socket(kind)
+        return self._rootless.sockets(kind, protocol=protocol)[0]
+
     def _netfilter_socket(self) -> socket.socket:
         return self._rootless.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
 
@@ -79,13 +96,14 @@ class BothNetworks(Network):
         return self._spare_sockets[kind].pop()
 
     def relay_egress(
-        self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
+        self, engine: Engine, listeners: Listeners, dns_address: str, dns_port: int
     ) -> None:
         """Relay the connections that leave the pod network; log an error if the kernel cannot."""
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
-            listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
-            engine.open_transparent(listener, partial(_OriginalDestination, outliers))
+            place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)
+            balancer_of = partial(self._egress_balancer, listeners)
+            engine.open_transparent(engine.listen(place), balancer_of, place)
             self.nftables.commit(_dnat_table(self._rootless, dns))
             # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
@@ -97,31 +115,26 @@ class BothNetworks(Network):
                 hint="this needs a kernel with nf_tables and NAT",
             )
 
+    def _egress_balancer(
+        self, listeners: Listeners, client: socket.socket | Syn
+    ) -> Balancer | None:
+        """Return a balancer that leads to the address that a pod has connected to, before DNAT."""
+        try:
+            if isinstance(client, Syn):
+                assert self.wire is not None
+                address = self.wire.original_destination(client)
+            else:
+                address = original_destination(client)
+            route = Route("", "", Front(LOOPBACK, EGRESS_PORT), backends=(Backend(*address),))
+        except (OSError, Inconsistent):  # the connection has closed already, or is for port 0
+            return None
+        # Our own listener on the host, such as a NodePort's, could not hold the SYN. So skip it.
+        own_balancer = listeners.balancer_of(Front(*address))
+        return own_balancer or Balancer(route, Load(), Outliers(), _UNUSED_RNG)
+
 
 def _is_pod(rootless: RootlessNetwork, address: str) -> bool:
     return rootless.has(address) and IPv4Address(address) in rootless.pods
-
-
-class _OriginalDestination:
-    """Chooses the address that a pod connected to, before DNAT."""
-
-    def __init__(self, outliers: Outliers, client: socket.socket) -> None:
-        self._outliers = outliers
-        self._client = client
-
-    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return the original destination on the first attempt, and None on a retry."""
-        if tried:
-            # The relay engine has recorded the address in `Outliers`, the list of failing backends.
-            # Remove it again, or a pod could grow that list without limit.
-            self._outliers.record_success(*tried)
-            return None
-        try:
-            sockaddr = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
-        except OSError:  # the connection has already closed
-            return None
-        port, address = SOCKADDR_IN.unpack(sockaddr)
-        return Backend(socket.inet_ntoa(address), port)
 
 
 def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
@@ -145,4 +158,4 @@ def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Mess
         to_dns = nft.dnat(IPv4Address(dns.address), dns.port)
         rules.append(nft.protocol(socket.IPPROTO_UDP) + is_dns + to_dns)
     chain = nft.base_chain(TABLE, "prerouting", "nat", nft.PREROUTING, nft.PRIORITY_DNAT, rules)
-    return [*nft.empty_table(TABLE), *chain]
+    return [*nft.empty_table(TABLE), *chain, *firewall.relay_chain(TABLE)]

@@ -1,32 +1,42 @@
-"""The state that the TCP relay (`engine` and `streams`) keeps for each socket."""
+"""The state that the parts of the TCP relay share."""
 
 import socket
-from collections.abc import Callable, Collection
-from typing import Protocol
+from collections.abc import Callable
 
 from msgspec import Struct
 
+from ..core.balancer import Balancer
 from ..core.table import Backend
+from .packets import Address, Syn
 from .pipes import Pipe
 
-
-class Chooser(Protocol):
-    """Picks the backend for a listener's connections."""
-
-    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return a backend that is not in `tried`, or None to refuse the connection."""
-        ...
+BalancerOf = Callable[[socket.socket | Syn], Balancer | None]
+"""Returns the balancer for an accepted socket or a held SYN; None if it cannot be found."""
 
 
-ChooserOf = Callable[[socket.socket], Chooser]
-"""Returns the chooser for an accepted socket."""
-
-
-class Listener(Struct):
+class Listener(Struct, eq=False):
     """A listening socket."""
 
     sock: socket.socket
-    chooser_of: ChooserOf
+    balancer_of: BalancerOf
+    address: Address | None = None
+    """The destination of its clients' packets; None if the `Wire` does not see them."""
+    accepted_count: int = 0
+    """The connections that backends have accepted since `Handshakes` last reset this number."""
+
+
+class Doubt(Struct):
+    """What `Silences` knows about a remote end that has not answered a probe."""
+
+    segment_count: int
+    """The segments that the socket had received before the first probe."""
+    since_s: float
+    probe_count: int = 1
+    is_owed_data: bool = False
+    """Whether data was relayed to it that it has not acknowledged."""
+    is_silent: bool = False
+    is_from_sibling: bool = False
+    """Whether another connection to the same IP has fallen silent, and all were probed then."""
 
 
 class Side(Struct, eq=False):
@@ -34,22 +44,38 @@ class Side(Struct, eq=False):
 
     sock: socket.socket
     fd: int
-    peer: "Side | None" = None  # the other side; None once this one is closed
+    is_on_wire: bool = False  # the `Wire` can probe its remote end
+    peer: "Side | None" = None  # the other side; None before both exist, and once this is closed
     pending: memoryview | None = None  # data to be written to this socket
     pipe: Pipe | None = None  # holds that data instead, when it is moved with splice(2)
     piped_bytes: int = 0  # how much is in the pipe
     is_at_eof: bool = False  # EOF has been read
     is_ending: bool = False  # its FIN has arrived, perhaps behind unread bytes
     is_shut_down: bool = False  # for writing
-    is_connected: bool = True  # False while the connection to a backend is being set up
     is_bulk: bool = False  # it sends enough for splice(2) to pay off
+    doubt: Doubt | None = None
 
     # Only on a backend's side.
     backend: Backend | None = None
-    started_s: float = 0.0  # when the connection attempt began
+    dial: "Dial | None" = None  # set until the side is paired with a client's
 
     # Only on a client's side.
-    chooser: Chooser | None = None
-    client_ip: str = ""
+    balancer: Balancer | None = None
+
+
+class Dial(Struct, eq=False):
+    """The search for a backend that accepts one client's connection."""
+
+    listener: Listener
+    balancer: Balancer
+    client_ip: str
+    client: Side | None = None  # None while the client's SYN is held
+    syn: Syn | None = None
+    backend_side: Side | None = None  # the current attempt
+    started_s: float = 0.0  # when that attempt began, or when its backend accepted
+    is_connected: bool = False  # the backend has accepted
+    has_early_events: bool = False  # it has sent something before the client was accepted
     tried: tuple[Backend, ...] = ()
     timed_out: Backend | None = None  # a backend whose connect timed out: the last resort
+    first_error: int = 0  # the errno of the first attempt, if that has failed
+    is_reported: bool = False

@@ -17,22 +17,22 @@ from ..core.table import TCP, Backend, Front
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
 from .bound import Bound, Key
-from .sides import Chooser
+from .wire import Wire, host_socket
 
 BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
 
+_BYTES_ACKED = slice(120, 128)
+"""A field of `struct tcp_info`. A SYN counts as one byte."""
 
 CreateSocket = Callable[[int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type, in some network namespace."""
 
+Prepare = Callable[[socket.socket], None]
+"""Sets an option of a listener. For a new socket, it is called before the socket listens."""
+
 PolicyCheck = Callable[[str, Backend, str, bool], bool]
 """Takes the client IP, the backend, the protocol, and whether a gateway is in between."""
-
-
-def host_socket(kind: int) -> socket.socket:
-    """Return a non-blocking socket in the proxy's own network namespace."""
-    return socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
 
 
 class Place(NamedTuple):
@@ -45,6 +45,14 @@ class Place(NamedTuple):
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
         """Return the key that identifies the socket in a handover to the next proxy."""
         return Key(int(kind), self.address, self.port, self.create is host_socket)
+
+
+class Chooser(Protocol):
+    """Picks the backend for a connection."""
+
+    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
+        """Return a backend that is not in `tried`, or None to refuse the connection."""
+        ...
 
 
 class _Excluded(frozenset[Backend]):
@@ -64,7 +72,9 @@ class _Steering(Protocol):
     """Listens for Service addresses with eBPF, not by binding their ports; see `steering.py`."""
 
     def covers(self, address: str) -> bool: ...
-    def listen(self, address: str, port: int, sock: socket.socket | None) -> socket.socket: ...
+    def listen(
+        self, address: str, port: int, sock: socket.socket | None, prepare: Prepare | None
+    ) -> socket.socket: ...
 
     def set_refused(self, address: str, port: int, *, is_refused: bool) -> None: ...
 
@@ -77,6 +87,8 @@ class Network:
         """Lets backends see their clients' addresses. None where pods share the host's network."""
         self.steering: _Steering | None = None
         """The eBPF socket steering; set only if the proxy may load eBPF programs."""
+        self.wire: Wire | None = None
+        """Access to the pod network's packets; None if pods have none, or the host forbids it."""
         self.allows: PolicyCheck | None = None
         """The NetworkPolicy check; set only while the cluster has policies."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
@@ -103,14 +115,41 @@ class Network:
         allows = self.allows
         if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
             return backend
-        excluded = _Excluded({*tried, backend})
-        excluded.allows = lambda candidate: allows(client_ip, candidate, protocol, via_gateway)
+        excluded = self.excluded(client_ip, (*tried, backend), protocol, via_gateway=via_gateway)
         return chooser.pick(client_ip, now_s, excluded)
 
+    def excluded(
+        self,
+        client_ip: str,
+        tried: Collection[Backend],
+        protocol: str = TCP,
+        *,
+        via_gateway: bool = False,
+    ) -> Collection[Backend]:
+        """Return the tried backends, together with those that NetworkPolicies deny the client."""
+        allows = self.allows
+        if allows is None:
+            return tried
+        excluded = _Excluded(tried)
+        excluded.allows = lambda candidate: allows(client_ip, candidate, protocol, via_gateway)
+        return excluded
+
+    def open_wire(self) -> Wire:
+        """Return a new `Wire` for the pod network. Raises OSError."""
+        return Wire()
+
+    def is_on_wire(self, backend_ip: str) -> bool:
+        """Return whether the wire reaches the connections to a backend."""
+        return self.wire is not None
+
+    def is_wire_at(self, place: Place) -> bool:
+        """Return whether the wire sees the packets to a listener."""
+        return self.wire is not None
+
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
-        """Like `socket_for`, but let the backend see the client's address if possible."""
+        """Like `socket_for`, but let the backend see `client_ip`, if given and if possible."""
         sock = self.socket_for(backend_ip, kind)
-        if self.clients is not None:
+        if client_ip and self.clients is not None:
             self.clients.preserve(sock, client_ip, backend_ip)
         return sock
 
@@ -118,17 +157,19 @@ class Network:
         """Return a non-blocking socket that reaches `address`. Raises OSError."""
         return host_socket(kind)
 
-    def listen(self, place: Place) -> socket.socket:
+    def listen(self, place: Place, prepare: Prepare | None = None) -> socket.socket:
         """Return a non-blocking TCP listener. Raises OSError."""
 
         def reuse_or_create(inherited: socket.socket | None) -> socket.socket:
+            if inherited is not None and prepare is not None:
+                prepare(inherited)
             if self.steering is not None and self.steering.covers(place.address):
-                return self.steering.listen(place.address, place.port, inherited)
+                return self.steering.listen(place.address, place.port, inherited, prepare)
             if inherited is not None:
                 if inherited.getsockname() == (place.address, place.port):
                     return inherited
                 inherited.close()  # the previous proxy used eBPF steering, but this one does not
-            return listening_socket(*place)
+            return listening_socket(*place, prepare=prepare)
 
         return self.bound.claim(place.key(), reuse_or_create)
 
@@ -176,7 +217,9 @@ class HighPorts(Network):
 HOST = Network()
 
 
-def listening_socket(address: str, port: int, create: CreateSocket = host_socket) -> socket.socket:
+def listening_socket(
+    address: str, port: int, create: CreateSocket = host_socket, *, prepare: Prepare | None = None
+) -> socket.socket:
     """Return a non-blocking TCP listener; its connections inherit the stream options.
 
     The address may still be missing on this host. Raises OSError when the port is taken.
@@ -186,6 +229,8 @@ def listening_socket(address: str, port: int, create: CreateSocket = host_socket
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         set_stream_options(sock)
+        if prepare is not None:
+            prepare(sock)
         sock.bind((address, port))
         sock.listen(BACKLOG)
     except OSError:
@@ -240,6 +285,12 @@ def backend_socket(network: Network, address: str) -> socket.socket:
     sock = network.socket_for(address, socket.SOCK_STREAM)
     set_stream_options(sock)
     return sock
+
+
+def has_been_connected(sock: socket.socket) -> bool:
+    """Return whether a socket's SYN was acknowledged, even if the connection has ended since."""
+    info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.stop)
+    return any(info[_BYTES_ACKED])
 
 
 def set_stream_options(sock: socket.socket) -> None:

@@ -34,7 +34,7 @@ from typing import Final
 from pybernetes.linux.libc import checked, libc
 from pybernetes.logs import get_logger
 
-from .sockets import listening_socket
+from .sockets import Prepare, listening_socket
 
 SYS_BPF: Final = {"x86_64": 321, "aarch64": 280}
 
@@ -116,14 +116,20 @@ class Steering:
         """
         return IPv4Address(address) in self._service_cidr
 
-    def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
+    def listen(
+        self,
+        address: str,
+        port: int,
+        sock: socket.socket | None = None,
+        prepare: Prepare | None = None,
+    ) -> socket.socket:
         """Return a non-blocking listener for the connections to an address. Raises OSError.
 
         `sock` is a listener that the previous proxy process has handed over, if any. That process's
         program and ours then select the same socket.
         """
         sock = sock or listening_socket(
-            str(UNROUTED + next(self._listener_numbers)), self._bind_port
+            str(UNROUTED + next(self._listener_numbers)), self._bind_port, prepare=prepare
         )
         key = _map_key(address, port)
         value = ctypes.c_uint64(sock.fileno())
@@ -132,7 +138,7 @@ class Steering:
         except OSError as error:
             sock.close()
             if error.errno == errno.E2BIG:  # the map is full
-                return listening_socket(address, port)
+                return listening_socket(address, port, prepare=prepare)
             if error.errno == errno.EEXIST:
                 raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE)) from error
             raise

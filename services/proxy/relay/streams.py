@@ -1,8 +1,5 @@
 """Copies data both ways between the two sockets, or *sides*, of each relayed TCP connection.
 
-The module `engine` sets the connections up: it adds to `sides`, and clears `idle`. It calls these
-methods for each batch of epoll events, a *turn*.
-
 - Events are edge-triggered. If reading stops after READS_MAX reads, the data that is left causes
   no further event. So the side is noted in `unfinished`, and the engine comes back to it.
 - EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
@@ -47,12 +44,19 @@ class Streams:
     def __init__(self, load: Load) -> None:
         self.sides: dict[int, Side] = {}  # by file descriptor
         self.unfinished: dict[Side, None] = {}  # an ordered set
+        self.awaited: dict[Side, None] = {}
+        """The sides that were sent data and have sent none since. `Silences` empties this set."""
         self.pipes = Pipes()
         self.idle = asyncio.Event()  # set while there are no sides
         self.idle.set()
         self._load = load  # counts the open connections of each backend
         self._to_close: list[socket.socket] = []
         self._buffer = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
+
+    def add(self, side: Side) -> None:
+        """Register a side."""
+        self.sides[side.fd] = side
+        self.idle.clear()
 
     # -- data transfer
 
@@ -62,7 +66,7 @@ class Streams:
         Copying stops after a read of less than BULK_BYTES, unless `until_empty` is set.
         """
         dst = src.peer
-        if dst is None or not dst.is_connected or src.is_at_eof or dst.pending is not None:
+        if dst is None or src.is_at_eof or dst.pending is not None:
             return
         if src.is_bulk or dst.piped_bytes:
             self._splice(src, dst)
@@ -91,6 +95,9 @@ class Streams:
             except OSError:
                 self._on_write_error(dst, src)
                 return
+            self.awaited.pop(src, None)
+            if dst.is_on_wire:
+                self.awaited[dst] = None
             if sent < received:
                 dst.pending = memoryview(bytes(buffer[sent:received]))
                 return

@@ -31,6 +31,7 @@ from pybernetes.linux.rootless_network import relocate_subnet
 from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
+from pybernetes.tasks import TaskGroup
 
 from ..core import host_address
 from ..core.compiler import Compiler, Key
@@ -51,6 +52,10 @@ PAUSE_MIN_S = 0.02
 PAUSE_FACTOR = 4
 """The pause is at least this multiple of the last sync's duration: at most 20 % of loop time."""
 
+MIN_SYNC_PERIOD_S = 1.0
+"""kube-proxy's minSyncPeriod: its pause after it has applied changes of Services."""
+RULES_DELAY_S = 0.05
+"""About the time that kube-proxy needs to write its rules."""
 
 SAVE_PAUSE_MIN_S = 0.1
 SAVE_PAUSE_FACTOR = 50
@@ -85,7 +90,10 @@ class Follower:
         data_dir: Path | None,
         progress: Progress,
         syncs: Syncs,
+        *,
+        lags: bool = False,
     ) -> None:
+        """With `lags`, Services' routes change as late as kube-proxy's. DNS never lags."""
         self.synced = asyncio.Event()
         """Set once a table built from fully synced informers is being served."""
         self._services: Informer[Service] = informers.of(Service)
@@ -106,6 +114,10 @@ class Follower:
         self._dirty_services: set[Key] = set()
         self._are_nodes_dirty = True
         self._unsaved_entries: dict[Key, Entry] = {}
+        self._lags = lags
+        self._lagging_entries: dict[Key, Entry] = {}
+        """The entries that are in DNS, but not yet in the routing table."""
+        self._is_lagging = asyncio.Event()
         self._changed = asyncio.Event()
         self._save_needed = asyncio.Event()
         self._sync_metrics = syncs
@@ -120,7 +132,7 @@ class Follower:
 
     def left(self) -> Iterator[str]:
         """Tell `Progress` about pending work: yield a description if a change is not served yet."""
-        if self._changed.is_set() or not self.synced.is_set():
+        if self._changed.is_set() or self._is_lagging.is_set() or not self.synced.is_set():
             yield "of services and their endpoints"
 
     def restore(self) -> None:
@@ -137,11 +149,27 @@ class Follower:
         for informer in (self._services, self._slices, self._nodes):
             await informer.synced.wait()
         self._changed.set()
+        async with TaskGroup() as tasks:
+            if self._lags:
+                tasks.create_task(self._route_lagging_entries())
+            while True:
+                await self._changed.wait()
+                started_s = loop.time()
+                self.sync()
+                await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))
+
+    async def _route_lagging_entries(self) -> None:
+        """Kubernetes: `BoundedFrequencyRunner`."""
         while True:
-            await self._changed.wait()
-            started_s = loop.time()
-            self.sync()
-            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))
+            await self._is_lagging.wait()
+            entries = list(self._lagging_entries.values())
+            self._lagging_entries.clear()
+            await asyncio.sleep(RULES_DELAY_S)
+            self._route(entries)
+            if not self._lagging_entries:
+                self._is_lagging.clear()
+                self._progress.moved()
+            await asyncio.sleep(MIN_SYNC_PERIOD_S)
 
     def sync(self) -> None:
         """Apply the changes in the informer caches."""
@@ -260,8 +288,18 @@ class Follower:
                 self._served_entries.pop(entry.key, None)
             else:
                 self._served_entries[entry.key] = entry
-            self._compiler.update(entry.key, entry.service, entry.slices)
         self._zone.update((entry.key, entry.service, entry.slices) for entry in update.entries)
+        if self._lags and self.synced.is_set() and update.entries:
+            self._lagging_entries.update((entry.key, entry) for entry in update.entries)
+            self._is_lagging.set()
+            self._route(())  # the changes of nodes and host ports
+        else:
+            self._route(update.entries)
+
+    def _route(self, entries: Iterable[Entry]) -> None:
+        """Put entries into the routing table, and apply all its changes to the listeners."""
+        for entry in entries:
+            self._compiler.update(entry.key, entry.service, entry.slices)
         changes = self._compiler.table.commit()
         self._listeners.apply(changes.routes)
         for refusal in changes.refusals:

@@ -13,16 +13,14 @@ import errno
 from collections.abc import Iterable
 from socket import SO_PEERCRED
 
-from pybernetes.linux.seccomp_bpf import (
-    ARCHITECTURE_OFFSET,
-    ARGUMENTS_OFFSET,
+from pybernetes.linux.classic_bpf import (
     JUMP_IF_EQUAL,
     JUMP_IF_GREATER,
     LOAD_WORD,
-    NUMBER_OFFSET,
     RETURN,
     instruction,
 )
+from pybernetes.linux.seccomp_bpf import ARCHITECTURE_OFFSET, ARGUMENTS_OFFSET, NUMBER_OFFSET
 
 from .processors import CPU, WORD_BYTES
 

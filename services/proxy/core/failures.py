@@ -1,0 +1,139 @@
+"""Counts the connections that a Service's endpoints fail, and words the events about them."""
+
+import errno
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from pybernetes.api.discovery_v1 import Endpoint, EndpointSlice
+from pybernetes.primitives.dataclass import dataclass
+
+from .endpoints import is_ready
+from .table import Backend, Route
+
+TALLIES_MAX: Final = 1_024
+"""The most failing endpoints that are counted; one more drops the oldest."""
+FIRST_DELAY_S: Final = 0.25
+"""The first event waits until the EndpointSlice shows whether the pod is terminating."""
+SECOND_DELAY_S: Final = 5.0
+DELAY_MAX_S: Final = 600.0
+"""Each further event waits twice as long as the last, up to this limit."""
+
+
+class Failure(NamedTuple):
+    """Connections or UDP flows that an endpoint has not accepted."""
+
+    route: Route
+    backend: Backend
+    error_number: int
+    """0 if the backend was not tried, because it has failed before."""
+    is_hidden: bool
+    """Whether the client has not noticed, because another backend has served it."""
+    connection_count: int = 1
+
+
+@dataclass(slots=True)
+class Tally:
+    """The failures of one endpoint of one Service."""
+
+    failure: Failure
+    """The latest one that has an error."""
+    due_s: float
+    count: int = 0
+    reported_count: int = 0
+    delay_s: float = SECOND_DELAY_S
+
+
+class Tallies:
+    """Decides when to report: at once, and then less and less often while failures go on."""
+
+    def __init__(self) -> None:
+        self._tallies: dict[tuple[str, Backend, bool], Tally] = {}
+
+    def add(self, failure: Failure, now_s: float) -> bool:
+        """Count a failure; return whether its endpoint had none lately."""
+        key = (failure.route.service, failure.backend, failure.is_hidden)
+        tally = self._tallies.get(key)
+        if tally is None and not failure.error_number:
+            return False  # it has failed a client of another Service, or of an Ingress
+        is_new = tally is None
+        if tally is None:
+            if len(self._tallies) >= TALLIES_MAX:
+                del self._tallies[next(iter(self._tallies))]
+            tally = self._tallies[key] = Tally(failure, due_s=now_s + FIRST_DELAY_S)
+        if failure.error_number:
+            tally.failure = failure
+        tally.count += failure.connection_count
+        return is_new
+
+    def next_due_s(self) -> float | None:
+        """Return when `take_due` should be called next; None if nothing is counted."""
+        return min((tally.due_s for tally in self._tallies.values()), default=None)
+
+    def unreported_services(self) -> Iterator[str]:
+        """Yield the Services that have a failing endpoint without an event."""
+        for tally in self._tallies.values():
+            if not tally.reported_count:
+                yield tally.failure.route.service
+
+    def take_due(self, now_s: float) -> list[Failure]:
+        """Return the totals to report now, and forget the endpoints that have stopped failing."""
+        totals = []
+        for key, tally in list(self._tallies.items()):
+            if now_s < tally.due_s:
+                continue
+            if tally.count == tally.reported_count:
+                del self._tallies[key]
+                continue
+            totals.append(tally.failure._replace(connection_count=tally.count))
+            tally.reported_count = tally.count
+            tally.due_s = now_s + tally.delay_s
+            tally.delay_s = min(2 * tally.delay_s, DELAY_MAX_S)
+        return totals
+
+
+def find_endpoint(slices: Iterable[EndpointSlice], backend: Backend) -> Endpoint | None:
+    """Return the endpoint that has a backend's address."""
+    endpoints = (endpoint for endpoint_slice in slices for endpoint in endpoint_slice.endpoints)
+    return next((endpoint for endpoint in endpoints if backend.address in endpoint.addresses), None)
+
+
+def is_leaving(endpoint: Endpoint | None) -> bool:
+    """Return whether an endpoint's pod is terminating or gone."""
+    return endpoint is None or bool(endpoint.conditions.terminating)
+
+
+def format_message(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
+    """Return the message of an event: what has failed, the cause, and a fix."""
+    route = failure.route
+    noun = "connection" if route.front.protocol == "TCP" else "UDP flow"
+    count = failure.connection_count
+    subject = f"1 {noun}" if count == 1 else f"{count} {noun}s"
+    _, _, service_name = route.service.partition("/")
+    outcome = "would have failed on Kubernetes" if failure.is_hidden else "failed"
+    return f"{subject} to Service {service_name} {outcome}: {_cause(failure, current_slices)}"
+
+
+def _cause(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
+    address, port = failure.backend
+    is_refused = failure.error_number == errno.ECONNREFUSED
+    symptom = f"refuses port {port}" if is_refused else f"does not answer on port {port}"
+    pod = _pod_name(find_endpoint(failure.route.slices, failure.backend))
+    if not pod:
+        return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
+    endpoint = find_endpoint(current_slices, failure.backend)
+    if endpoint is None or is_leaving(endpoint):
+        return (
+            f"pod {pod} stopped serving port {port} as soon as it was deleted, before the proxy"
+            " could know. Add a preStop hook that sleeps for a few seconds."
+        )
+    if not is_ready(endpoint.conditions):
+        return f"pod {pod} stopped serving port {port} while it was Ready. Check it for a crash."
+    return (
+        f"pod {pod} is Ready but {symptom}. Add a readinessProbe for that port, or correct the"
+        " Service's targetPort."
+    )
+
+
+def _pod_name(endpoint: Endpoint | None) -> str:
+    target = endpoint.target_ref if endpoint is not None else None
+    return target.name if target is not None and target.kind == "Pod" else ""

@@ -1,0 +1,214 @@
+"""Holds a client's SYN until a backend has answered, so that `connect()` has the backend's outcome.
+
+The kernel would complete the handshake as soon as the SYN reaches a listener. So:
+
+1. The listener's socket filter drops the SYN, and the `Wire` receives a copy. Firewalls and
+   NetworkPolicies have checked the packet by then.
+2. The engine dials a backend. The client's retransmissions find that dial, and start no other.
+3. If the backend accepts, the SYN is *released*: sent again, with a mark that passes the filter.
+   The kernel completes the handshake, and the accepted socket is paired with the backend's.
+   Otherwise the client gets what the backend has answered: a reset, an ICMP error, or nothing.
+
+Holding costs CPU time. So on a default cluster, a listener is *exempt* while backends accept more
+than BUSY_COUNT of its connections per second, and until one connection fails. A client that is
+accepted without a held SYN sees a failed dial as a reset.
+"""
+
+import asyncio
+import errno
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from . import packets, syn_filters
+from .dialer import Dialer
+from .packets import Address, Syn
+from .sides import Dial, Listener
+from .wire import Wire
+
+HELD_MAX: Final = 4_096
+"""The most SYNs that are held. One more drops the oldest, whose client will resend it."""
+SYNS_PER_TURN: Final = 64
+BUSY_COUNT: Final = 200
+REVIEW_S: Final = 1.0
+"""The interval in which a listener's connections are counted."""
+EXEMPT_MAX: Final = 32
+"""The most exempt listeners; each lengthens the filter that every SYN of the host passes."""
+
+_ICMP_CODES: Final = {
+    errno.ENETUNREACH: packets.NETWORK_UNREACHABLE,
+    errno.EHOSTUNREACH: packets.HOST_UNREACHABLE,
+}
+
+CallLater = Callable[[float, Callable[[], None]], asyncio.TimerHandle]
+
+
+class Handshakes:
+    """The held SYNs, and the listeners that hold them."""
+
+    def __init__(self, wire: Wire, dialer: Dialer, call_later: CallLater) -> None:
+        self.is_paused = False
+        """Whether no listener holds SYNs; see `set_paused`."""
+        self.fd = wire.copies.fileno()
+        """The descriptor that is readable when `read_syns` has work."""
+        self._wire = wire
+        self._dialer = dialer
+        self._call_later = call_later
+        self._listeners: dict[Address, Listener] = {}
+        self._listener_counts: Counter[int] = Counter()  # by port
+        self._exempt: dict[Address, Listener] = {}
+        self._counted: set[Listener] = set()  # those whose `accepted_count` is not 0
+        self._is_review_scheduled = False
+        self._dials: dict[tuple[Listener, Address], Dial] = {}  # by client, the oldest first
+
+    def add(self, listener: Listener) -> None:
+        """Handle the SYNs of a listener, which must drop them already unless `is_paused`."""
+        assert listener.address is not None
+        _, port = listener.address
+        self._listeners[listener.address] = listener
+        self._listener_counts[port] += 1
+        if self._listener_counts[port] == 1:
+            self._update_copies(is_for_one_port=True)
+
+    def remove(self, listener: Listener) -> None:
+        """Forget a listener that is about to close."""
+        assert listener.address is not None
+        self.read_syns()  # their clients would otherwise hear nothing until they resend them
+        _, port = listener.address
+        del self._listeners[listener.address]
+        self._listener_counts[port] -= 1
+        if self._exempt.pop(listener.address, None) is not None:
+            self._update_copies()
+        if not self._listener_counts[port]:
+            del self._listener_counts[port]
+            self._update_copies(is_for_one_port=True)
+
+    def set_paused(self, is_paused: bool) -> None:
+        """Stop or resume holding SYNs.
+
+        In a handover, two proxies accept from the same listeners. Neither holds SYNs then, because
+        the other one might accept the connection for which it has dialed.
+        """
+        self.is_paused = is_paused
+        self._exempt.clear()
+        if is_paused:
+            for listener in self._listeners.values():
+                syn_filters.accept_all_syns(listener.sock)
+            self._update_copies()
+        else:
+            self._update_copies()
+            for listener in self._listeners.values():
+                syn_filters.drop_new_syns(listener.sock)
+        self.read_syns()
+
+    # -- one connection
+
+    def read_syns(self) -> None:
+        """Start a dial for each new SYN."""
+        for syn in self._wire.syns(SYNS_PER_TURN):
+            listener = self._listeners.get(syn.server)
+            if listener is None:  # another program's, on the same port
+                continue
+            dial = self._dials.get((listener, syn.client))
+            if dial is None:
+                self._hold(listener, syn)
+                continue
+            dial.syn = syn
+            if dial.is_connected:  # the first release, or its answer, was lost
+                self._wire.release(syn)
+
+    def take(self, listener: Listener, client: Address) -> Dial | None:
+        """Return the dial of an accepted client, or None if its SYN was not held."""
+        return self._dials.pop((listener, client), None) if self._dials else None
+
+    def holds(self, listener: Listener) -> bool:
+        """Return whether a listener's SYNs are held now."""
+        return listener.address is not None and listener.address not in self._exempt
+
+    def on_connected(self, dial: Dial) -> None:
+        """Let the client in, now that a backend has accepted."""
+        if dial.client is None:
+            assert dial.syn is not None
+            self._wire.release(dial.syn)
+        listener = dial.listener
+        listener.accepted_count += 1
+        if listener.accepted_count == 1:
+            self._count(listener)
+        elif listener.accepted_count == BUSY_COUNT and not dial.balancer.is_strict:
+            self._start_exemption(listener)
+
+    def on_failed(self, dial: Dial, error_number: int) -> None:
+        """Answer a held SYN as its backend has. Other errors look like a lost packet."""
+        dial.listener.accepted_count = 0
+        if dial.client is not None:
+            self._end_exemption(dial.listener)
+            return
+        syn = dial.syn
+        assert syn is not None
+        del self._dials[dial.listener, syn.client]
+        if error_number in (errno.ECONNREFUSED, errno.ECONNRESET):
+            self._wire.send(packets.refusal(syn), dial.client_ip)
+        elif (code := _ICMP_CODES.get(error_number)) is not None:
+            self._wire.send(packets.syn_unreachable(syn, code), dial.client_ip)
+
+    def _hold(self, listener: Listener, syn: Syn) -> None:
+        balancer = listener.balancer_of(syn)
+        if balancer is None:  # the accepted socket gets another try
+            self._wire.release(syn)
+            return
+        if len(self._dials) >= HELD_MAX:
+            self._dialer.cancel(self._dials.pop(next(iter(self._dials))))
+        client_ip, _ = syn.client
+        dial = Dial(listener, balancer, client_ip, syn=syn)
+        self._dials[listener, syn.client] = dial
+        self._dialer.connect(dial)
+
+    # -- exemptions
+    #
+    # The two filters cannot change at the same instant. In between, a SYN is both accepted and
+    # copied, rather than lost. Its copy is read before the next accept, which so finds its dial.
+
+    def _start_exemption(self, listener: Listener) -> None:
+        address = listener.address
+        if address is None or self._listeners.get(address) is not listener:
+            return
+        if self.is_paused or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
+            return
+        self._exempt[address] = listener
+        syn_filters.accept_all_syns(listener.sock)
+        self._update_copies()
+        self.read_syns()
+
+    def _end_exemption(self, listener: Listener) -> None:
+        if listener.address is not None and self._exempt.get(listener.address) is listener:
+            del self._exempt[listener.address]
+            self._update_copies()
+            syn_filters.drop_new_syns(listener.sock)
+
+    def _count(self, listener: Listener) -> None:
+        self._counted.add(listener)
+        self._schedule_review()
+
+    def _schedule_review(self) -> None:
+        if not self._is_review_scheduled:
+            self._is_review_scheduled = True
+            self._call_later(REVIEW_S, self._review)
+
+    def _review(self) -> None:
+        """End the exemptions of listeners that are no longer busy, and start a new count."""
+        self._is_review_scheduled = False
+        for listener in list(self._exempt.values()):
+            if listener.accepted_count < BUSY_COUNT:
+                self._end_exemption(listener)
+        for listener in self._counted:
+            listener.accepted_count = 0
+        self._counted.clear()
+        if self._exempt:
+            self._schedule_review()
+
+    def _update_copies(self, *, is_for_one_port: bool = False) -> None:
+        """Make the wire copy the SYNs that the listeners drop."""
+        ports = () if self.is_paused else self._listener_counts
+        if is_for_one_port and len(ports) > syn_filters.PORTS_MAX + 1:
+            return  # the SYNs to all ports are copied, before and after this change
+        syn_filters.copy_new_syns(self._wire.copies, ports, self._exempt)
