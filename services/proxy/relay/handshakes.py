@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import Final
 
 from . import packets, syn_filters
-from .dialer import Dialer
+from .dialer import NO_BACKEND, Dialer
 from .packets import Address, Syn
 from .sides import Dial, Listener
 from .wire import Wire
@@ -146,7 +146,9 @@ class Handshakes:
         syn = dial.syn
         assert syn is not None
         del self._dials[dial.listener, syn.client]
-        if error_number in (errno.ECONNREFUSED, errno.ECONNRESET):
+        # Differs: kube-proxy drops the SYN of a client that may reach no backend.
+        is_turned_away = error_number == NO_BACKEND and not dial.balancer.is_strict
+        if error_number == errno.ECONNREFUSED or is_turned_away:
             self._wire.send(packets.refusal(syn), dial.client_ip)
         elif (code := _ICMP_CODES.get(error_number)) is not None:
             self._wire.send(packets.syn_unreachable(syn, code), dial.client_ip)

@@ -96,7 +96,7 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
         assert (
             source_ips(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
         )
-        with pytest.raises(AssertionError, match="ConnectionResetError"):
+        with pytest.raises(AssertionError, match="ConnectionRefusedError"):
             source_ips(host, f"tcp:{BALANCER}:80")
         targets = [f"{kind}:{x}:80" for x in (outside.address, EXTRA_IP) for kind in ("tcp", "udp")]
         status = json.loads(lab.kubectl("get", "pod/client", "-o=json"))["status"]
