@@ -278,7 +278,7 @@ def _restore(request: pytest.FixtureRequest, snapshot: Snapshot | Path) -> Pyb:
 
 
 def _cluster_for(request: pytest.FixtureRequest, choice: ClusterChoice) -> Cluster:
-    """Return one of the shared clusters, or start a dedicated one."""
+    """Return the shared cluster that fits a test's marker, or start a dedicated cluster."""
     from pybernetes.cluster.settings import FULL
 
     is_strict_run = request.config.getoption("--pyb-strict")

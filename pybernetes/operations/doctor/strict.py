@@ -34,31 +34,26 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
 
+    if not spec.privileged and not spec.has_private_cluster_ips:
+        cause = f"this cluster has the Service range {spec.service_cidr}, which cannot change"
+        new_cluster = Restriction(cause, "pybernetes up --strict --name other")
+        yield new_cluster.with_effect("pods see loopback ClusterIPs")
     if not spec.privileged and rootless_network.failure(spec.run):
-        lacks = "pods have no isolation, resource limits, NetworkPolicies or private IPs"
+        lacks = "pods have no isolation, resource limits, NetworkPolicies or private pod IPs"
         yield _why_no_namespaces(spec).with_effect(f"{lacks}, and {EARLY_ACCEPT}")
         return
     if no_cgroups := host_isolation.cgroup_restriction():
         yield no_cgroups.with_effect("CPU and memory limits are not enforced")
     if not spec.privileged and (no_user_ids := host_isolation.user_id_restriction(spec)):
         yield no_user_ids.with_effect("pods have no real user IDs")
-    if not spec.privileged:
-        yield from _rootless_network_restrictions(spec)
     if not is_bridge_filtered():
         yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
     if early_accept := connect_restriction(spec):
         yield early_accept
-    elif not spec.privileged:
-        yield Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
-
-
-def _rootless_network_restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
-    if not spec.has_private_cluster_ips:
-        cause = f"this cluster has the Service range {spec.service_cidr}, which cannot change"
-        new_cluster = Restriction(cause, "pybernetes up --strict --name other")
-        yield new_cluster.with_effect("pods see loopback ClusterIPs")
-    rootless = Restriction("the cluster is rootless", USE_ROOT)
-    yield rootless.with_effect("hostNetwork pods reach no cluster DNS, pod IP or private ClusterIP")
+    if not spec.privileged:
+        unreachable = "hostNetwork pods reach no cluster DNS, pod IP or private ClusterIP"
+        rootless = Restriction("the cluster is rootless", USE_ROOT)
+        yield rootless.with_effect(f"{unreachable}, and {EARLY_ACCEPT_ON_HOST}")
 
 
 def _why_no_namespaces(spec: ClusterSpec) -> Restriction:

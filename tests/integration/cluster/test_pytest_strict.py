@@ -4,6 +4,8 @@ import sys
 
 import pytest
 
+from tests.support.image_layers import archive, busybox
+
 from .test_pytest_plugin import without_privileges
 
 pytest_plugins = "pytester"
@@ -74,6 +76,36 @@ def test_factory(pyb_factory):
             record(pyb, f"number {number}")
 """
 
+DEAF_REPLICA = """
+import contextlib, subprocess, sys, urllib.request
+import pytest
+
+def pod(name, *command, **fields):
+    container = {"name": "web", "image": "web:1", "command": ["/bin/busybox", *command], **fields}
+    spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
+    metadata = {"name": name, "labels": {"app": "web"}}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+@pytest.mark.pybernetes(full=True)
+def test_it(pyb):
+    pyb.load("web.tar")
+    probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
+    pyb.apply(pod("web-good", "httpd", "-f", "-p", "8080", readinessProbe=probe))
+    pyb.apply(pod("web-deaf", "sleep", "900"))
+    spec = {"selector": {"app": "web"}, "ports": [{"port": 8080}]}
+    pyb.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
+    for name in ("web-good", "web-deaf"):
+        pyb.wait("pod", name, "Ready", timeout_s=120)
+    pyb.settle()
+    for _ in range(40):
+        with contextlib.suppress(OSError):
+            urllib.request.urlopen(f"http://{pyb.address('web')}/").close()
+    pyb.settle()
+    why = (sys.executable, "-m", "pybernetes", "why", f"--kubeconfig={pyb.kubeconfig}")
+    for subject in ("service/web", "pod/web-deaf"):
+        assert "pod web-deaf is Ready" in subprocess.check_output((*why, subject), text=True)
+"""
+
 
 @pytest.mark.needs("setpriv", "user-namespaces")
 @pytest.mark.parametrize("options", [(), ("--pyb-strict",)], ids=["markers", "option"])
@@ -112,4 +144,15 @@ def test_the_summary_lists_each_tests_events_once_and_no_test_fails(pytester, op
         "  in the shared cluster",
         "=* 4 passed*",
     ]
+    run.stdout.fnmatch_lines(expected, consecutive=True)
+
+
+@pytest.mark.needs("busybox", "user-namespaces")
+@pytest.mark.parametrize("options", [(), ("--pyb-strict",)], ids=["default", "strict"])
+def test_a_replica_that_never_listens_is_named_by_why_and_in_the_summary(pytester, options):
+    (pytester.path / "web.tar").write_bytes(archive("web:1", busybox()))
+    pytester.makepyfile(test_it=DEAF_REPLICA)
+    run = pytester.runpytest_subprocess(*options)
+    run.assert_outcomes(passed=1)
+    expected = ["test_it.py::test_it", "  * to Service web *: pod web-deaf is Ready but refuses *"]
     run.stdout.fnmatch_lines(expected, consecutive=True)

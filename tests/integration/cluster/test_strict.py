@@ -31,6 +31,7 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
     output = succeeded(as_user("pybernetes up --strict"))
     assert len(limits(output)) == len({*limits(output)})
     assert any("connect() from the host" in line for line in limits(output))
+    assert sum("cannot switch users" in line for line in output.splitlines()) == 1
     assert all(". Fix: " in line for line in limits(output))
     assert "from the host" in checks(as_user("pybernetes doctor --json"))["connect"]["message"]
     assert "Strict:       yes" in as_user("pybernetes status").stdout
