@@ -29,7 +29,8 @@ from pybernetes.cluster.settings import (
     flag_of,
     format_flags,
 )
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, with_split_ranges
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.cluster.validation import validate
 from pybernetes.contracts import ingress_ports
 from pybernetes.operations import external_etcd

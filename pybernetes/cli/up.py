@@ -14,7 +14,8 @@ from typing import Any
 from pybernetes.cluster import data_dirs, hints, networks, platforms, run_dir
 from pybernetes.cluster.setting_types import Group
 from pybernetes.cluster.settings import FULL, LOOPBACK, SETTINGS, flag_of
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, with_split_ranges
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.operations import external_etcd
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local

@@ -51,7 +51,8 @@ from pybernetes.cluster.settings import (
     flag_of,
     format_flags,
 )
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
 from pybernetes.primitives.dataclass import dataclass

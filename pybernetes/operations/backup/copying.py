@@ -14,7 +14,8 @@ from typing import IO, Any
 
 from pybernetes.cluster import data_dirs, networks, ports, preflight
 from pybernetes.cluster.settings import ISOLATED, LOOPBACK
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.component.ids import SystemIds
 from pybernetes.engine.images.store import Store

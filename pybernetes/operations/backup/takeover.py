@@ -13,7 +13,8 @@ from dataclasses import replace
 from typing import Any
 
 from pybernetes.cluster.settings import BACKUP_SCHEDULE
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, with_implied
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec_changes import with_implied
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 from ..machines import core

@@ -4,7 +4,8 @@ import pytest
 
 from pybernetes.cli import main
 from pybernetes.cluster.plan import listeners, processes
-from pybernetes.cluster.spec import ClusterSpec, load, reconcile, save
+from pybernetes.cluster.spec import ClusterSpec, load, save
+from pybernetes.cluster.spec_changes import reconcile
 
 
 @pytest.mark.core

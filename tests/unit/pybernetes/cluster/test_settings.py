@@ -10,7 +10,8 @@ from pybernetes.cli.arguments import given_values
 from pybernetes.cluster import plan
 from pybernetes.cluster.setting_types import Changes, Service
 from pybernetes.cluster.settings import SETTINGS, flag_of, format_flags
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save, with_implied
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.spec_changes import reconcile, with_implied
 from pybernetes.component.config import flags_of
 
 

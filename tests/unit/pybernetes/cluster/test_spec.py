@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.plan import listeners, processes
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery import releases
 

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, reconcile
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.operations.backup.takeover import restored_spec
 from pybernetes.operations.control_plane_files import WORKER_SETTINGS
