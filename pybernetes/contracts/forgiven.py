@@ -5,6 +5,7 @@ strict cluster (`up --strict`) lets it happen too. Both record an event whose me
 cause and a fix. `why`, the console and the pytest plugin find these events by their reason.
 """
 
+import re
 from typing import Final
 
 FORGIVEN: Final = "FailureForgiven"
@@ -12,3 +13,11 @@ FORGIVEN: Final = "FailureForgiven"
 CONNECTIONS_FAILED: Final = "ConnectionsFailed"
 """The reason of an event about connections to a Service that have failed, as on Kubernetes."""
 REASONS: Final = (FORGIVEN, CONNECTIONS_FAILED)
+
+_BLAME: Final = re.compile(r" to Service \S+ [^:]*: (?:pod|endpoint) (?P<name>\S+) ")
+
+
+def blamed_backend(message: str) -> str:
+    """Return the pod's name, or else the IP, that the proxy's event blames; "" for other events."""
+    match = _BLAME.search(message)
+    return match["name"] if match else ""

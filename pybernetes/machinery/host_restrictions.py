@@ -13,6 +13,8 @@ FIREWALL_REPORT: Final = "firewall.json"
 
 The proxy writes it before it becomes ready, and after each change of the host's firewall.
 """
+NO_RAW_SOCKETS_MARKER: Final = "no-raw-sockets"
+"""The file in the proxy's data directory that exists while NO_RAW_SOCKETS applies."""
 RESTART: Final = "pybernetes down && pybernetes up"
 USE_FULL: Final = f"{RESTART} --full"
 FULL_PATH: Final = '"$(command -v pybernetes)"'
@@ -100,6 +102,12 @@ They also end the start error of a container whose program is on such a file sys
 # Kernel modules.
 NO_BRIDGE_FILTER: Final = Restriction(
     "the host has not loaded the kernel module br_netfilter", "sudo modprobe br_netfilter"
+)
+
+# Sockets.
+NO_RAW_SOCKETS: Final = Restriction(
+    "the proxy cannot use raw sockets or socket filters",
+    "run Pybernetes with CAP_NET_RAW and CAP_NET_ADMIN, and outside any sandbox",
 )
 
 # cgroups.

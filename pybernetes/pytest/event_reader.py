@@ -24,8 +24,9 @@ from pybernetes.rpc.progress.v1_pb2_grpc import ProgressStub
 from .access import Access
 from .summary import Summary
 
-PROXY_WAIT_S = 0.1
-"""How long the proxy may take to send the events that it has recorded."""
+PROXY_WAIT_MS = 1_000
+"""How long to wait for an event that the proxy has yet to send. It delays a first one briefly."""
+PROXY_RESPONSE_S = 1.0
 TIMEOUT_S = 5.0
 """The timeout of one read. A test may have left the API server paused."""
 
@@ -94,6 +95,10 @@ class EventReader:
         if self._proxy is None:
             dialing = dial(f"{LOOPBACK}:{spec.ports['proxy']}", TlsFiles.of_admin(spec.pki))
             self._proxy = await self._connections.enter_async_context(dialing)
-        request = WaitRequest(timeout_ms=round(PROXY_WAIT_S * 1000), ignore_blocked=True)
+        proxy = ProgressStub(self._proxy)
         with suppress(grpc.aio.AioRpcError):  # the test has killed or paused the proxy
-            await ProgressStub(self._proxy).Wait(request, timeout=2 * PROXY_WAIT_S)
+            progress = await proxy.Wait(WaitRequest(timeout_ms=0), timeout=PROXY_RESPONSE_S)
+            # Other pending work, such as a strict proxy's next sync, must not slow down each test.
+            if any("events" in work for work in progress.left):
+                request = WaitRequest(timeout_ms=PROXY_WAIT_MS, ignore_blocked=True)
+                await proxy.Wait(request, timeout=PROXY_WAIT_MS / 1000 + PROXY_RESPONSE_S)

@@ -23,6 +23,7 @@ import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack, closing
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
 from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service as KubeService
@@ -41,6 +42,7 @@ from pybernetes.component.tls import tls_files
 from pybernetes.linux import high_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
+from pybernetes.machinery.host_restrictions import NO_RAW_SOCKETS_MARKER
 
 from .config import (
     Config,
@@ -271,7 +273,22 @@ def _create_network(
                 error=str(error),
                 hint="avoiding this needs CAP_NET_RAW, CAP_NET_ADMIN and socket filters",
             )
+        if config.data_dir is not None:
+            _mark_wire(config.data_dir, is_missing=network.wire is None)
     return network
+
+
+def _mark_wire(data_dir: Path, *, is_missing: bool) -> None:
+    """Tell `pybernetes up` and `doctor` whether the relay lacks its raw sockets."""
+    marker = data_dir / NO_RAW_SOCKETS_MARKER
+    try:
+        if is_missing:
+            data_dir.mkdir(parents=True, exist_ok=True)
+            marker.touch()
+        else:
+            marker.unlink(missing_ok=True)
+    except OSError as error:
+        log.warning("cannot update a marker file", path=str(marker), error=str(error))
 
 
 def _create_host_network(config: Config, bound: Bound, resources: AsyncExitStack) -> Network:

@@ -62,7 +62,7 @@ def newest_messages(events: Iterable[Event]) -> list[str]:
     by_cause: dict[tuple[str, ...], str] = {}
     for event in sorted(events, key=_recency, reverse=True):
         message = message_of(event)
-        culprit = event.related.name if event.related else message
+        culprit = forgiven.blamed_backend(message) or message
         by_cause.setdefault((event.involved_object.name, event.reason, culprit), message)
     return [*dict.fromkeys(by_cause.values())]
 
@@ -98,9 +98,9 @@ def _events_about(inquiry: Inquiry, ref: Ref) -> list[Event]:
 
 def _blames(inquiry: Inquiry, event: Event, backend: Ref) -> bool:
     """Return whether a Service's event is about this pod, or about a pod of this workload."""
-    if event.related is None:  # it names no pod, so it concerns all of them
+    pod_name = forgiven.blamed_backend(event.message)
+    if not pod_name:  # it concerns all of the Service's pods
         return True
-    pod_name = event.related.name
     if backend.kind == "Pod":
         return pod_name == backend.name
     if pod := inquiry.snapshot.get(Pod, backend.namespace, pod_name):

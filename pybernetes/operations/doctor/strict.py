@@ -8,7 +8,14 @@ from typing import Final
 
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.linux.bridge_filter import is_bridge_filtered
-from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, USE_FULL, USE_ROOT, Restriction
+from pybernetes.machinery.host_restrictions import (
+    NO_BRIDGE_FILTER,
+    NO_RAW_SOCKETS,
+    NO_RAW_SOCKETS_MARKER,
+    USE_FULL,
+    USE_ROOT,
+    Restriction,
+)
 
 PREFIX: Final = "Not strict: "
 """The start of each line. The pytest plugin finds the lines in the output of `up` by it."""
@@ -71,10 +78,10 @@ def connect_restriction(spec: ClusterSpec) -> Restriction | None:
     """Return why a pod can connect to a Service before any of the Service's pods has accepted."""
     from pybernetes.linux import rootless_network
 
-    if spec.privileged:
-        return None
-    if not spec.has_rootless_network:
+    if not (spec.privileged or spec.has_rootless_network):
         return Restriction("pods share the host's network", USE_FULL).with_effect(EARLY_ACCEPT)
-    if rootless_network.failure(spec.run):
+    if not spec.privileged and rootless_network.failure(spec.run):
         return _why_no_namespaces(spec).with_effect(EARLY_ACCEPT)
+    if (spec.data_dir / "proxy" / NO_RAW_SOCKETS_MARKER).exists():
+        return NO_RAW_SOCKETS.with_effect(EARLY_ACCEPT)
     return None

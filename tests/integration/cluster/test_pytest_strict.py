@@ -87,7 +87,8 @@ def pod(name, *command, **fields):
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 @pytest.mark.pybernetes(full=True)
-def test_it(pyb):
+@pytest.mark.parametrize("asks_why", [False, True])
+def test_it(pyb, asks_why):
     pyb.load("web.tar")
     probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
     pyb.apply(pod("web-good", "httpd", "-f", "-p", "8080", readinessProbe=probe))
@@ -97,13 +98,16 @@ def test_it(pyb):
     for name in ("web-good", "web-deaf"):
         pyb.wait("pod", name, "Ready", timeout_s=120)
     pyb.settle()
-    for _ in range(40):
+    url = f"http://{pyb.address('web')}/"
+    for _ in range(30):
         with contextlib.suppress(OSError):
-            urllib.request.urlopen(f"http://{pyb.address('web')}/").close()
-    pyb.settle()
-    why = (sys.executable, "-m", "pybernetes", "why", f"--kubeconfig={pyb.kubeconfig}")
-    for subject in ("service/web", "pod/web-deaf"):
-        assert "pod web-deaf is Ready" in subprocess.check_output((*why, subject), text=True)
+            urllib.request.urlopen(url).close()
+    if asks_why:  # otherwise the test ends before the proxy has recorded its event
+        pyb.settle()
+        why = (sys.executable, "-m", "pybernetes", "why", f"--kubeconfig={pyb.kubeconfig}")
+        for subject in ("service/web", "pod/web-deaf", "pod/web-good"):
+            output = subprocess.check_output((*why, subject), text=True)
+            assert ("pod web-deaf is Ready" in output) == (subject != "pod/web-good")
 """
 
 
@@ -153,6 +157,6 @@ def test_a_replica_that_never_listens_is_named_by_why_and_in_the_summary(pyteste
     (pytester.path / "web.tar").write_bytes(archive("web:1", busybox()))
     pytester.makepyfile(test_it=DEAF_REPLICA)
     run = pytester.runpytest_subprocess(*options)
-    run.assert_outcomes(passed=1)
-    expected = ["test_it.py::test_it", "  * to Service web *: pod web-deaf is Ready but refuses *"]
-    run.stdout.fnmatch_lines(expected, consecutive=True)
+    run.assert_outcomes(passed=2)
+    per_test = ["test_it.py::test_it*", "  * to Service web *: pod web-deaf is Ready but refuses *"]
+    run.stdout.fnmatch_lines([*per_test, *per_test, "=* 2 passed*"], consecutive=True)

@@ -73,3 +73,15 @@ def test_kind_takes_the_setting_from_a_variable(as_user):  # noqa: F811
         assert "Strict:       yes" in as_user("pybernetes status --name kind-kind").stdout
     finally:
         as_user("pybernetes kind delete cluster --kubeconfig config")
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_up_and_doctor_say_so_while_the_proxy_has_no_raw_sockets(lab):
+    machine = lab.add("laptop")
+    without_raw = ("setpriv", "--bounding-set=-net_raw", "--inh-caps=-net_raw")
+    up = (machine.bin / "pybernetes", "up", "--strict", "--runtime=process")
+    assert any("raw sockets" in line for line in limits(machine.run(*without_raw, *up)))
+    doctor = machine.attempt(machine.bin / "pybernetes", "doctor", "--json")
+    assert checks(doctor)["connect"]["status"] == "warning"
+    machine.pybernetes("down")
+    assert "raw sockets" not in machine.run(*up)

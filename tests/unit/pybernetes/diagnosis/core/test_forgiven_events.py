@@ -1,18 +1,14 @@
 """Where `why` shows the events about failures that Kubernetes would expose."""
 
-import msgspec
 import pytest
 
-from pybernetes.api.core_v1 import ObjectReference
 from pybernetes.contracts.forgiven import CONNECTIONS_FAILED, FORGIVEN
 from tests.support.scenes import Scene, brief, crashing
 
 
 def blame(scene, service, pod_name, count=12, reason=FORGIVEN, last=1):
-    message = f"{count} connections would have failed: pod {pod_name} refuses port 8080."
-    event = scene.event(service, reason, message, last=last, count=1)
-    related = ObjectReference(kind="Pod", namespace="shop", name=pod_name)
-    scene.snapshot.put(msgspec.structs.replace(event, related=related))
+    message = f"{count} connections to Service web failed: pod {pod_name} refuses port 8080."
+    scene.event(service, reason, message, last=last, count=1)
     return message
 
 
