@@ -126,7 +126,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         from .relay.rootless import BothNetworks
 
         assert isinstance(network, BothNetworks)
-        network.relay_egress(proxy.engine, listeners, config.dns_address, config.dns_port)
+        network.relay_egress(proxy.engine, listeners, config)
     policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run

@@ -17,8 +17,9 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest.mock import patch
 
-from tests.support.local_cluster import LocalCluster, run, running
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.own_network import own_network
 
 CORES = sorted(os.sched_getaffinity(0))
@@ -110,15 +111,20 @@ class Lab:
 
 
 @contextmanager
-def lab() -> Iterator[Lab]:
-    """Run a cluster in a network namespace that has no route out. Needs root."""
+def lab(program: Path = PYBERNETES, **variables: str) -> Iterator[Lab]:
+    """Run a cluster in a network namespace that has no route out. Needs root.
+
+    `variables` are the environment of `up`.
+    """
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         stack.enter_context(own_network())
         run("ip", "link", "set", "lo", "up")
         # Without this, closed connections use up the ephemeral ports within seconds.
         Path("/proc/sys/net/ipv4/tcp_tw_reuse").write_text("1")
-        cluster = stack.enter_context(running(LocalCluster(directory / "cluster")))
+        cluster = LocalCluster(directory / "cluster", program=program)
+        with patch.dict(os.environ, variables):
+            stack.enter_context(running(cluster))
         yield Lab(cluster, directory, stack)
 
 

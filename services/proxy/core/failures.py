@@ -117,7 +117,7 @@ def _cause(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
     address, port = failure.backend
     is_refused = failure.error_number == errno.ECONNREFUSED
     symptom = f"refuses port {port}" if is_refused else f"does not answer on port {port}"
-    pod = _pod_name(find_endpoint(failure.route.slices, failure.backend))
+    pod = pod_name(find_endpoint(failure.route.slices, failure.backend))
     if not pod:
         return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
     endpoint = find_endpoint(current_slices, failure.backend)
@@ -134,6 +134,7 @@ def _cause(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
     )
 
 
-def _pod_name(endpoint: Endpoint | None) -> str:
+def pod_name(endpoint: Endpoint | None) -> str:
+    """Return the name of an endpoint's pod, or "" if it has none."""
     target = endpoint.target_ref if endpoint is not None else None
     return target.name if target is not None and target.kind == "Pod" else ""

@@ -32,6 +32,8 @@ TCP ignores that field in a SYN. A client that forges it is merely accepted befo
 URGENT_POINTER_OFFSET: Final = 18
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """The priority of our NAT chains: ahead of Docker's, as the first to translate wins."""
+ICMP_ECHO_REQUEST: Final = b"\x08"
+ICMP_PROTOCOL: Final = 1
 TCP_PROTOCOL: Final = 6
 UDP_PROTOCOL: Final = 17
 VNI_OFFSET_BYTES = 12
@@ -177,3 +179,14 @@ def relay_chain(table: str) -> list[nft.Message]:
         is_tcp + is_released + nft.notrack(),
     ]
     return nft.base_chain(table, "output", "filter", nft.OUTPUT, nft.PRIORITY_RAW, rules)
+
+
+def no_ping_chain(table: str, services: IPv4Network) -> list[nft.Message]:
+    """Return the chain that keeps ClusterIPs from answering `ping`.
+
+    They are local addresses here. With kube-proxy, only their Services' ports exist.
+    """
+    is_echo_request = nft.transport_bytes(0, length=1) + nft.compare(ICMP_ECHO_REQUEST)
+    is_ping = nft.protocol(ICMP_PROTOCOL) + is_echo_request
+    rule = is_ping + nft.destination() + nft.within(services) + nft.verdict(nft.DROP)
+    return nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, [rule])

@@ -110,7 +110,12 @@ class Firewall:
         exempt = [*self._no_masquerade, networks.services]
         if networks.load_balancers:
             exempt.append(networks.load_balancers)
-        return own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+        messages = own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+        if self._config.strict:
+            messages += own_tables.no_ping_chain(
+                own_tables.nat_table(self._pods), networks.services
+            )
+        return messages
 
     async def _watch_host(self) -> None:
         """Set `_openings_stale` whenever another program changes the host's nftables rules."""

@@ -182,7 +182,7 @@ class Engine:
             self._next_turn = self._loop.call_soon(self._turn)
         if streams.awaited:
             assert self._silences is not None
-            self._silences.schedule_check()
+            self._silences.check_soon()
 
     def _dispatch(self, fd: int, events: int) -> None:
         """Handle the events of one socket: a side, a listener, or the wire."""

@@ -22,6 +22,7 @@ from pybernetes.linux.rootless_network import (
 )
 from pybernetes.logs import get_logger
 
+from ..config import Config
 from ..core import firewall, nft
 from ..core.balancer import Balancer, Load
 from ..core.outliers import Outliers
@@ -95,16 +96,16 @@ class BothNetworks(Network):
             self._spare_sockets[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
         return self._spare_sockets[kind].pop()
 
-    def relay_egress(
-        self, engine: Engine, listeners: Listeners, dns_address: str, dns_port: int
-    ) -> None:
+    def relay_egress(self, engine: Engine, listeners: Listeners, config: Config) -> None:
         """Relay the connections that leave the pod network; log an error if the kernel cannot."""
-        dns = Backend(dns_address, dns_port) if dns_address else None
+        dns = Backend(config.dns_address, config.dns_port) if config.dns_address else None
         try:
             place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)
             balancer_of = partial(self._egress_balancer, listeners)
             engine.open_transparent(engine.listen(place), balancer_of, place)
             self.nftables.commit(_dnat_table(self._rootless, dns))
+            if config.strict:
+                self.nftables.commit(firewall.no_ping_chain(TABLE, self._rootless.services))
             # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
                 self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))

@@ -39,7 +39,7 @@ SWEEP_PROBES_MAX: Final = 300
 An IP's connections take turns. If one of them falls silent or recovers, all are probed.
 """
 CHECK_MS: Final = 10
-"""How soon unacknowledged data is noticed. The kernel delays an ACK for at least 40 ms."""
+"""The pause between checks for unacknowledged data. The kernel delays an ACK for 40 ms."""
 CHECK_PROBES_MAX: Final = 16
 """The probes of one such check; the other connections are left to the sweep."""
 REPEAT_S: Final = 0.25
@@ -87,11 +87,10 @@ class Silences:
         self._sides_by_ip.setdefault(remote_ip, deque()).append(side)
         self._schedule_sweep()
 
-    def schedule_check(self) -> None:
-        """Look at `Streams.awaited` and at the doubted sides soon."""
+    def check_soon(self) -> None:
+        """Look at `Streams.awaited` and the doubted sides: now, or CHECK_MS after the last time."""
         if not self._is_check_scheduled:
-            self._is_check_scheduled = True
-            self._call_later(CHECK_MS / 1000, self._check)
+            self._check(is_first=True)
 
     def on_event(self, side: Side, *, is_error: bool) -> None:
         """Handle data, EOF or an error on a side that is doubted or silent."""
@@ -110,27 +109,33 @@ class Silences:
 
     # -- the two timers
 
-    def _check(self) -> None:
-        self._is_check_scheduled = False
+    def _check(self, *, is_first: bool = False) -> None:
+        """Review the doubted sides, and probe those that leave data unacknowledged."""
+        self._is_check_scheduled = bool(self._doubted or self._streams.awaited)
+        if not self._is_check_scheduled:
+            return
+        self._call_later(CHECK_MS / 1000, self._check)
         now_s = self._loop.time()
         for side in list(self._doubted):
             self._review_doubt(side, now_s)
         awaited = self._streams.awaited
         self._streams.awaited = {}
         probes_left = CHECK_PROBES_MAX
-        for side in awaited:
+        for side, was_passed_over in awaited.items():
             if side.peer is None:
+                continue
+            # Under load, most sides respond before the next check, and so need no system call.
+            if not (is_first or was_passed_over):
+                self._streams.awaited[side] = True
                 continue
             state = _state_of(side)
             if not state.unacknowledged_count:
                 _acknowledge_for(side)
             elif state.quiet_ms <= CHECK_MS:  # it was alive a moment ago, so look again
-                self._streams.awaited[side] = None
+                self._streams.awaited[side] = True
             elif probes_left:
                 probes_left -= 1
                 self._probe_after_data(side, state, now_s)
-        if self._doubted or self._streams.awaited:
-            self.schedule_check()
 
     def _schedule_sweep(self) -> None:
         if not self._is_sweep_scheduled:
@@ -150,6 +155,7 @@ class Silences:
                 self._sides_by_ip[remote_ip] = sides
         if self._sides_by_ip:
             self._schedule_sweep()
+        self.check_soon()
 
     def _probe_in_turn(self, sides: deque[Side], count: int) -> bool:
         """Probe the next open sides of an IP; return whether a silent one has answered."""
@@ -196,7 +202,6 @@ class Silences:
         if self._send_probe(side) and _state_of(side).segment_count == state.segment_count:
             side.doubt = Doubt(state.segment_count, since_s=now_s)
             self._doubted[side] = None
-            self.schedule_check()
 
     def _review_doubt(self, side: Side, now_s: float) -> None:
         """Trust a doubted side again, repeat its probe, or find it silent."""

@@ -44,8 +44,11 @@ class Streams:
     def __init__(self, load: Load) -> None:
         self.sides: dict[int, Side] = {}  # by file descriptor
         self.unfinished: dict[Side, None] = {}  # an ordered set
-        self.awaited: dict[Side, None] = {}
-        """The sides that were sent data and have sent none since. `Silences` empties this set."""
+        self.awaited: dict[Side, bool] = {}
+        """The sides that were sent data and have sent none since, for `Silences` to check.
+
+        The value says whether a check has already passed over that data.
+        """
         self.pipes = Pipes()
         self.idle = asyncio.Event()  # set while there are no sides
         self.idle.set()
@@ -97,7 +100,7 @@ class Streams:
                 return
             self.awaited.pop(src, None)
             if dst.is_on_wire:
-                self.awaited[dst] = None
+                self.awaited[dst] = False
             if sent < received:
                 dst.pending = memoryview(bytes(buffer[sent:received]))
                 return

@@ -11,7 +11,7 @@ import struct
 import sys
 import termios
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Final
 
 from pybernetes.logs import get_logger
@@ -135,7 +135,8 @@ class Wire:
             # Until now, the raw socket has received every TCP packet.
             for _ in self.syns(RECEIVE_BYTES):
                 pass
-            client.connect_ex(server)
+            with suppress(BlockingIOError):  # the connect is under way
+                client.connect(server)
             self.copies.settimeout(SELF_TEST_TIMEOUT_S)
             syn = next(syn for syn in self.syns(RECEIVE_BYTES) if syn.server == server)
             self.copies.setblocking(False)

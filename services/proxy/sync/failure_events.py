@@ -64,13 +64,17 @@ class FailureEvents:
         self._tallies = Tallies()
         self._has_new_tally = asyncio.Event()
         self._departures: deque[_Departure] = deque(maxlen=DEPARTURES_MAX)
+        self._being_tested: list[_Departure] = []
         self._has_departures = asyncio.Event()
         self._progress = progress
         progress.add(self)
 
     def left(self) -> Iterator[str]:
         """Tell `Progress` about the first events that are not recorded yet."""
-        return (f"of {service}" for service in self._tallies.unreported_services())
+        yield from (f"of {service}" for service in self._tallies.unreported_services())
+        for departure in (*self._departures, *self._being_tested):
+            if departure.balancer.served_count > departure.served_count:
+                yield f"of {departure.old_route.service}"
 
     def record(self, failure: Failure) -> None:
         """Count a failure."""
@@ -93,11 +97,12 @@ class FailureEvents:
             tasks.create_task(self._record_events())
             while True:
                 await self._has_departures.wait()
-                self._has_departures.clear()
-                while self._departures:
-                    departure = self._departures.popleft()
-                    await asyncio.sleep(departure.due_s - self._loop.time())
-                    tasks.create_task(self._test_departed(departure))
+                await asyncio.sleep(self._departures[0].due_s - self._loop.time())
+                departure = self._departures.popleft()
+                if not self._departures:
+                    self._has_departures.clear()
+                self._being_tested.append(departure)
+                tasks.create_task(self._test_departed(departure))
 
     async def _record_events(self) -> None:
         while True:
@@ -121,15 +126,21 @@ class FailureEvents:
     async def _test_departed(self, departure: _Departure) -> None:
         """Count the connections that kube-proxy would have sent to a pod that no longer accepts."""
         route = departure.old_route
+        backend = departure.backend
         served_count = departure.balancer.served_count - departure.served_count
-        was_listed = failures.find_endpoint(route.slices, departure.backend)
-        is_pod = was_listed is not None and was_listed.target_ref is not None
-        endpoint = failures.find_endpoint(self._current_slices(route), departure.backend)
-        if not (served_count and is_pod and failures.is_leaving(endpoint)):
-            return
-        if error_number := await self._connect_error(departure.backend):
+        is_suspect = served_count and self._is_deleted_pod(route, backend)
+        if is_suspect and (error_number := await self._connect_error(backend)):
             share = max(1, served_count // len(route.backends))
-            self.record(Failure(route, departure.backend, error_number, True, share))
+            self.record(
+                Failure(route, backend, error_number, is_hidden=True, connection_count=share)
+            )
+        self._being_tested.remove(departure)
+        self._progress.moved()
+
+    def _is_deleted_pod(self, old_route: Route, backend: Backend) -> bool:
+        old_endpoint = failures.find_endpoint(old_route.slices, backend)
+        endpoint = failures.find_endpoint(self._current_slices(old_route), backend)
+        return bool(failures.pod_name(old_endpoint)) and failures.is_leaving(endpoint)
 
     async def _connect_error(self, backend: Backend) -> int:
         """Return the errno that shows a backend to refuse or to be gone; 0 otherwise."""

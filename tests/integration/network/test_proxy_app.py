@@ -35,7 +35,7 @@ WAIT_S = 30.0
 class Proxy:
     """A proxy process, with helpers to query its health and DNS."""
 
-    def __init__(self, fake: FakeObjects, data_dir: Path) -> None:
+    def __init__(self, fake: FakeObjects, data_dir: Path, *flags: str) -> None:
         self.port = free_port()
         self.listen = f"127.0.0.1:{free_port()}"
         self.dns_port = free_port()
@@ -47,6 +47,7 @@ class Proxy:
             f"--dns-address={DNS_IP}",
             f"--dns-port={self.dns_port}",
             f"--data-dir={data_dir}",
+            *flags,
         ]
         self.process: asyncio.subprocess.Process | None = None
 

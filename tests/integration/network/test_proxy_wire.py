@@ -38,6 +38,7 @@ SERVICE = ("127.96.0.1", 80)
 CLIENT_IP = "127.244.0.9"
 PATIENCE_S = 60.0
 IP_MINTTL = 21
+DELAYED_ACK_S = 0.04
 
 
 class Relay:
@@ -351,9 +352,14 @@ async def test_data_for_an_end_that_has_just_fallen_silent_is_not_acknowledged(
     relay.serve(backend)
     ends = await in_thread(relay.pair, server)
     await eventually(lambda: sum(map(len, relay.engine._silences._sides_by_ip.values())), 2)
+    await eventually(lambda: relay.engine._silences._is_check_scheduled, False)
     ends[survivor].setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1500)
     with silenced(ends[1 - survivor]):
+        sent_s = time.monotonic()
         ends[survivor].sendall(b"anyone?")
+        relay.engine._turn()
+        if time.monotonic() - sent_s > DELAYED_ACK_S / 2:
+            pytest.skip("this machine is so busy that the kernel's ACK may have come first")
         assert await in_thread(error_of, ends[survivor]) == "ETIMEDOUT"
 
 

@@ -1,5 +1,6 @@
 """A rootless cluster with an isolated pod network. The tests run in order."""
 
+import errno
 import os
 import socket
 import subprocess
@@ -255,6 +256,25 @@ def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address:
         with server.accept()[0] as client:
             client.sendall(b"hello")
         assert output.result() == "b'hello'\n"
+
+
+def test_a_closed_port_refuses_a_pod_at_every_address_even_after_the_proxy_is_killed(
+    rootless: Rootless,
+) -> None:
+    spec = {"type": "NodePort", "selector": {"app": "web"}, "ports": [{"port": 81}]}
+    metadata = {"name": "closed"}
+    rootless.pyb.apply({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+    rootless.pyb.settle()
+    spec = rootless.pyb.get("service", "closed")["spec"]
+    node = rootless.spec.node_ip(1)
+    targets = [(spec["clusterIP"], 81), (node, spec["ports"][0]["nodePort"]), (node, free_port())]
+    program = f"import socket; print(*(socket.socket().connect_ex(each) for each in {targets}))"
+    for _ in range(2):
+        output = rootless.pyb.exec("a", sys.executable, "-IS", "-c", program)
+        assert output.split() == [str(errno.ECONNREFUSED)] * 3
+        faults.kill(rootless.spec, "proxy")
+        rootless.run("up")  # waits until the proxy is ready
+    rootless.pyb.delete("service", "closed")
 
 
 def test_network_policies_are_enforced(rootless: Rootless) -> None:

@@ -16,7 +16,7 @@ A, B, C = (Backend(f"10.244.1.{number}", 8080) for number in (1, 2, 3))
 class Harness:
     """A balancer with its load and outlier state."""
 
-    def __init__(self, *backends: Backend, affinity_s: int = 0) -> None:
+    def __init__(self, *backends: Backend, affinity_s: int = 0, is_strict: bool = False) -> None:
         self.load = Load()
         self.outliers = Outliers()
         self.balancer = Balancer(
@@ -24,6 +24,7 @@ class Harness:
             self.load,
             self.outliers,
             random.Random(7),
+            is_strict=is_strict,
         )
 
     def route(self, *backends: Backend, affinity_s: int = 0) -> Route:
@@ -129,3 +130,49 @@ def test_session_affinity_table_is_bounded() -> None:
     for number in range(module.CLIENTS_MAX + 10):
         world.balancer.pick(f"client-{number}", 0.0)
     assert len(world.balancer._affinities) == module.CLIENTS_MAX
+
+
+def test_a_client_returns_to_the_backend_that_has_served_it() -> None:
+    world = Harness(A, B, affinity_s=60)
+    first = world.balancer.pick("client", 0.0)
+    world.balancer.record_served("client", first)
+    ejected_until_s = world.outliers.record_failure(first, 1.0)
+    other = world.balancer.pick("client", 1.0, (first,))
+    world.balancer.record_served("client", other)
+    assert world.balancer.pick("client", 1.1) == other != first
+    assert world.balancer.avoided_backend("client", 1.1) == first
+    assert world.balancer.pick("client", ejected_until_s) == first
+
+
+def test_session_affinity_moves_on_from_a_backend_that_has_never_served_the_client() -> None:
+    world = Harness(A, B, affinity_s=60)
+    first = world.balancer.pick("client", 0.0)
+    other = world.balancer.pick("client", 0.0, (first,))
+    assert world.balancer.pick("client", 1.0) == other != first
+
+
+def test_asking_for_an_alternative_leaves_session_affinity_alone() -> None:
+    world = Harness(A, B, affinity_s=60)
+    first = world.balancer.pick("client", 0.0)
+    assert world.balancer.has_alternative("client", 0.0, (first,))
+    assert world.balancer.pick("client", 1.0) == first
+    world.outliers.record_failure(A if first == B else B, 2.0)
+    assert not world.balancer.has_alternative("client", 2.0, (first,))
+
+
+def test_a_strict_balancer_ignores_load_and_failures_and_offers_one_attempt() -> None:
+    world = Harness(A, B, C, is_strict=True)
+    world.load.opened(A)
+    world.outliers.record_failure(B, 0.0)
+    assert all(850 < share < 1_150 for share in map(world.picks(3_000).get, (A, B, C)))
+    assert world.balancer.pick("client", 0.0, (A,)) is None
+    assert not world.balancer.has_alternative("client", 0.0, (A,))
+    assert {world.balancer.avoided_backend("client", 0.0) for _ in range(30)} == {None}
+
+
+def test_a_strict_balancer_keeps_a_client_with_a_backend_that_fails() -> None:
+    world = Harness(A, B, affinity_s=60, is_strict=True)
+    first = world.balancer.pick("client", 0.0)
+    world.outliers.record_failure(first, 0.0)
+    assert world.balancer.pick("client", 0.0, (first,)) is None
+    assert world.balancer.pick("client", 0.1) == first

@@ -1,0 +1,89 @@
+"""When failed connections are reported, and with which words."""
+
+import errno
+
+import msgspec
+import pytest
+
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.services.proxy.core import failures
+from pybernetes.services.proxy.core.failures import Failure, Tallies, format_message
+from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
+
+BACKEND = Backend("10.244.1.7", 8080)
+POD = {"kind": "Pod", "name": "web-abc"}
+
+
+def slices(target=POD, **conditions) -> tuple[EndpointSlice, ...]:
+    endpoint = {"addresses": [BACKEND.address], "conditions": conditions, "targetRef": target}
+    return (msgspec.convert({"addressType": "IPv4", "endpoints": [endpoint]}, EndpointSlice),)
+
+
+def failure(error=errno.ECONNREFUSED, *, is_hidden=True, count=1, target=POD, protocol="TCP"):
+    front = Front("10.96.0.5", 80, protocol)
+    route = Route("shop/web", "", front, (BACKEND,), slices=slices(target))
+    return Failure(route, BACKEND, error, is_hidden, count)
+
+
+@pytest.mark.parametrize(
+    ("total", "current", "expected"),
+    [
+        (
+            failure(count=12),
+            slices(),
+            "12 connections to Service web would have failed on Kubernetes: pod web-abc is Ready"
+            " but refuses port 8080. Add a readinessProbe",
+        ),
+        (
+            failure(errno.ETIMEDOUT, is_hidden=False),
+            slices(),
+            "1 connection to Service web failed: pod web-abc is Ready but does not answer on port",
+        ),
+        (failure(), slices(ready=False, terminating=True), "Add a preStop hook"),
+        (failure(), (), "pod web-abc stopped serving port 8080 as soon as it was deleted"),
+        (failure(), slices(ready=False), "while it was Ready"),
+        (failure(target=None), slices(None), "endpoint 10.244.1.7 is listed as ready but refuses"),
+        (failure(protocol=UDP, count=2), slices(), "2 UDP flows to Service web"),
+    ],
+)
+def test_the_message_names_the_cause(total, current, expected) -> None:
+    assert expected in format_message(total, current)
+
+
+def test_an_hour_of_failures_gives_a_few_reports_with_growing_totals() -> None:
+    tallies = Tallies()
+    reports = {}
+    for now_s in range(3600):
+        tallies.add(failure(), now_s)
+        for total in tallies.take_due(now_s + 0.5):
+            reports[now_s] = total.connection_count
+    assert list(reports)[:4] == [0, 5, 15, 35]
+    assert len(reports) <= 12
+    assert all(count == now_s + 1 for now_s, count in reports.items())
+
+
+def test_an_endpoint_that_has_stopped_failing_is_forgotten() -> None:
+    tallies = Tallies()
+    assert tallies.add(failure(), 0.0)
+    assert list(tallies.unreported_services()) == ["shop/web"]
+    assert tallies.take_due(0.0) == []
+    assert tallies.take_due(tallies.next_due_s()) == [failure()]
+    assert list(tallies.unreported_services()) == []
+    assert tallies.take_due(tallies.next_due_s()) == []
+    assert tallies.next_due_s() is None
+
+
+def test_an_avoided_endpoint_counts_only_after_a_real_failure_and_keeps_its_error() -> None:
+    tallies = Tallies()
+    assert not tallies.add(failure(0), 0.0)
+    tallies.add(failure(), 0.0)
+    tallies.add(failure(0), 0.0)
+    assert tallies.take_due(1.0) == [failure(count=2)]
+
+
+def test_the_number_of_tallies_is_bounded() -> None:
+    tallies = Tallies()
+    first = failure()
+    for port in range(1, failures.TALLIES_MAX + 10):
+        tallies.add(first._replace(backend=Backend(BACKEND.address, port)), 0.0)
+    assert len(tallies.take_due(1.0)) == failures.TALLIES_MAX
