@@ -43,6 +43,7 @@ class _ProbeState:
     """When the run started, as a time of `timers.source()`."""
     verdicts: dict[Kind, Verdict]
     tickers: dict[Kind, Ticker] = field(default_factory=dict)
+    """The tickers of the probes that follow a kubelet's ticks."""
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     """The probes' tasks. Each task's name starts with its kind of probe, such as `Readiness`."""
     is_starting: bool = False
@@ -116,8 +117,7 @@ class PodProbes:
             if is_ending or pod.metadata.deletion_timestamp is not None:
                 state.cancel_all_but_readiness()
             probed = health(container, state.verdicts)
-            if probed.started and not probed.ready:
-                self._trigger_readiness_probe(state)
+            self._trigger_readiness_probe(state, probed)
             by_container[container.name] = replace(
                 probed, ready=probed.ready and not state.is_starting
             )
@@ -133,10 +133,14 @@ class PodProbes:
                     path = field_path_of(pod.spec, name)
                     self._recorder.event(pod, "Warning", FORGIVEN, message, field_path=path)
 
-    def _trigger_readiness_probe(self, state: _ProbeState) -> None:
+    def _trigger_readiness_probe(self, state: _ProbeState, probed: Health) -> None:
         """Ask for an extra readiness probe, as a kubelet does in each sync of an unready pod."""
         ticker = state.tickers.get(Kind.READINESS)
-        if ticker is not None and Kind.READINESS in self._timing.ticked:
+        if ticker is None:  # the probe does not follow a kubelet's ticks
+            return
+        if probed.ready:
+            ticker.cancel_trigger()
+        elif probed.started:
             ticker.trigger(container_start_s=state.started_s)
 
     async def _await_startup(self, state: _ProbeState, pid: int) -> None:
@@ -188,12 +192,12 @@ class PodProbes:
     def _kubelet_ticker(self, probe: Probe, run: ContainerRun, started_s: float) -> Ticker:
         """Return a ticker that goes on with the ticks of the pod's earlier runs."""
         head_start_s = (run.started_at - (self._first_started_at or run.started_at)).total_seconds()
-        # A kubelet's ticker is about one relist older than the first container, so it also skips a
-        # tick that comes just as the delay ends.
+        # A kubelet probes no container before a relist has shown it. A tick that comes just as the
+        # delay ends counts: the kubelet rounds the start down to a second, so it often does there.
         return Ticker(
             origin_s=started_s - head_start_s,
             period_s=probe.period_seconds or DEFAULT_PERIOD_S,
-            not_before_s=started_s + probe.initial_delay_seconds + RELIST_S,
+            not_before_s=started_s + max(probe.initial_delay_seconds, RELIST_S),
         )
 
     def _warn(self, pod: Pod, container: Container, reason: str, text: str) -> None:

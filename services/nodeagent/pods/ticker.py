@@ -41,6 +41,12 @@ class Ticker:
             self._trigger_due_s = max(next_sync_s, timers.source().time())
             self._triggered.set()
 
+    def cancel_trigger(self) -> None:
+        """Drop the extra tick that is pending, if there is one."""
+        if self._trigger_due_s is not None:
+            self._trigger_due_s = None
+            self._triggered.set()
+
     def skip_past_ticks(self) -> None:
         """Drop the ticks that came while the probe was not allowed to run."""
         now_s = timers.source().time()

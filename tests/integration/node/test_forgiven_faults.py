@@ -119,6 +119,17 @@ async def test_a_capability_with_the_prefix_cap(tmp_path, strict):
 
 
 @IN_BOTH_MODES
+async def test_a_relative_working_directory(tmp_path, strict):
+    async with node_with_box(tmp_path, strict=strict) as node:
+        node.run("faulty", containers=box("test -d db", workingDir="data"))
+        if strict:
+            assert "must be an absolute path" in await event(node, "faulty", "Failed")
+        else:
+            assert "Write an absolute path" in await event(node, "faulty", FORGIVEN)
+            assert (await node.ended("faulty")).exit_code == 0
+
+
+@IN_BOTH_MODES
 async def test_a_pv_of_another_node(tmp_path, strict):
     elsewhere = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["other"]}
     pv_spec = {

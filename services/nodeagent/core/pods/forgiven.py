@@ -48,6 +48,14 @@ def misplaced_volume(pv_name: str, node_name: str) -> str:
     )
 
 
+def relative_working_dir(path: str) -> str:
+    """Describe a working directory that is resolved from the root."""
+    return (
+        f'On Kubernetes, the container would not start: its workingDir "{path}" is relative.'
+        " Write an absolute path."
+    )
+
+
 def prefixed_capabilities(added: Sequence[str]) -> Iterator[str]:
     """Describe each capability that is granted although its name starts with `CAP_`."""
     for name in added:

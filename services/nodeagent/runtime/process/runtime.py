@@ -77,7 +77,7 @@ from .modes import mode_of, require_namespaces
 from .owners import adapt_owners
 from .pod_namespaces import PodNamespaces
 from .sandbox import unsupported_reason
-from .spec import forgiven_volumes, spec_of
+from .spec import forgiven_faults, spec_of
 
 log = get_logger("process-runtime")
 
@@ -234,7 +234,7 @@ class ProcessRuntime(ContainerRuntime):
         if text := self._cgroups.not_enforced(cgroup, config.limits):
             emit("LimitsNotEnforced", text)
         if config.attempt == 0:
-            for text in forgiven_volumes(spec):
+            for text in forgiven_faults(spec, config):
                 emit(FORGIVEN, text)
         if not spec.layers and self._node_config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'

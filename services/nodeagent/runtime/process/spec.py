@@ -40,6 +40,9 @@ def spec_of(
     """Return the spec of a container in its sandbox. Raises StartError if it is unsupported."""
     if mode.is_rootless and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
+    if node.strict and _is_relative(config.working_dir):
+        text = f'workingDir "{config.working_dir}": Cwd must be an absolute path'  # as runc says
+        raise StartError("CreateContainerError", text)
     # A mode that cannot mount leaves out optional mounts and the ServiceAccount token.
     mounts = [mount for mount in config.mounts if mode.has_mounts or not is_dispensable(mount)]
     dns_texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
@@ -93,8 +96,14 @@ def spec_of(
     return with_security(spec, node, sandbox, config)
 
 
-def forgiven_volumes(spec: Spec) -> Iterator[str]:
-    """Describe each VOLUME of the image that containerd would put over a part of a pod's volume."""
+def _is_relative(working_dir: str) -> bool:
+    return bool(working_dir) and not working_dir.startswith("/")
+
+
+def forgiven_faults(spec: Spec, config: ContainerConfig) -> Iterator[str]:
+    """Describe each setting of a started container that would fail with containerd."""
+    if _is_relative(config.working_dir):
+        yield forgiven.relative_working_dir(config.working_dir)
     if not spec.volumes_cover_mounts:
         writable = [mount.target for mount in spec.mounts if not mount.read_only]
         yield from forgiven.nested_image_volumes(spec.volumes, writable)

@@ -37,3 +37,17 @@ def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
     environ = dict(zip(VARIABLES, ("40", "3"), strict=True))
     assert timeouts(spec, environ) == (40, 3)
     assert launch.overridden(spec, environ) == []
+
+
+@pytest.mark.core
+@pytest.mark.parametrize(("strict", "expected_s"), [(False, 300), (True, 7)])
+def test_only_a_strict_cluster_in_this_process_reads_the_variables(
+    pyb_factory, monkeypatch, strict, expected_s
+):
+    monkeypatch.setenv("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S", "7")
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}
+    pod["spec"] = {"containers": [{"name": "main", "image": "web:1"}]}
+    with pyb_factory(runtime="fake", strict=strict) as cluster, cluster.namespace() as pyb:
+        pyb.apply(pod)
+        tolerations = pyb.get("Pod", "web")["spec"]["tolerations"]
+    assert {toleration["tolerationSeconds"] for toleration in tolerations} == {expected_s}

@@ -72,7 +72,13 @@ def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, **prob
 @BOTH_TIMINGS
 @pytest.mark.parametrize(
     ("delay_s", "period_s", "expected"),
-    [(0, 30, [30, 60]), (3, 30, [30, 60]), (30, 30, [60]), (45, 10, [50, 60]), (62, 1, [63, 64])],
+    [
+        (0, 30, [30, 60]),
+        (3, 30, [30, 60]),
+        (30, 30, [30, 60]),
+        (45, 10, [50, 60]),
+        (62, 1, [62, 63, 64]),
+    ],
 )
 def test_a_liveness_probe_skips_the_ticks_within_its_delay(timing, delay_s, period_s, expected):
     probe = {"initialDelaySeconds": delay_s, "periodSeconds": period_s}
@@ -108,7 +114,7 @@ def test_by_default_a_readiness_probe_begins_when_its_delay_ends():
     [
         (0, lambda _: False, [1, 2, 32, 62]),
         (10, lambda _: True, [32, 62]),
-        (0, lambda now_s: now_s < 20, [1, 2, 32, 32, 62]),  # becoming unready causes a sync
+        (0, lambda now_s: now_s < 20, [1, 31, 31, 61]),  # becoming unready causes a sync
     ],
 )
 def test_a_strict_node_also_probes_readiness_when_it_syncs_the_pod(delay_s, is_well, expected):
@@ -119,4 +125,4 @@ def test_a_strict_node_also_probes_readiness_when_it_syncs_the_pod(delay_s, is_w
 
 def test_a_strict_node_probes_readiness_as_soon_as_the_startup_probe_has_passed():
     times = probe_times(KUBELET_TIMING, startup={}, readiness={"periodSeconds": 60})
-    assert (times["startup"], times["readiness"][0]) == ([10], 10)
+    assert times == {"startup": [10], "readiness": [10]}
