@@ -98,6 +98,11 @@ class RootlessNetwork:
             has_agents=settings["has_agents"],
         )
 
+    @property
+    def outside_dns_address(self) -> str:
+        """Where a strict cluster takes the queries for other DNS servers; no Service gets it."""
+        return str(self.services.network_address)
+
     def has(self, host: str) -> bool:
         """Return whether `host` is a pod or Service IP. Node IPs are on the host."""
         try:

@@ -58,7 +58,7 @@ from .core.outliers import Outliers
 from .core.records import KUBEADM_TTL_S, TTL_S
 from .core.service_routes import Networks
 from .core.zone import Zone
-from .dns.server import configure_dns
+from .dns.server import DnsServer, configure_dns, outside_dns
 from .firewall.client_addresses import ClientAddresses
 from .firewall.pod_network import Firewall
 from .lifecycle import Lifecycle
@@ -122,6 +122,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     follower = routing.follower
     listeners = routing.listeners
     http_routes = routing.http_routes
+    dns = _create_dns_servers(proxy, routing.zone, rootless)
     if rootless is not None:
         from .relay.rootless import BothNetworks
 
@@ -139,9 +140,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
 
-    dns = None
-    if config.dns_address:
-        dns = configure_dns(config, routing.zone, network, proxy.informers, proxy.events, tasks)
     firewall = Firewall(config)
     lifecycle = Lifecycle(proxy, follower, listeners, http_routes, dns=dns, rpc=rpc, status=status)
     if predecessor is None:
@@ -235,6 +233,20 @@ def _create_routing(
         networks=networks,
         port_rules=port_rules,
     )
+
+
+def _create_dns_servers(
+    proxy: Proxy, zone: Zone, rootless: RootlessNetwork | None
+) -> list[DnsServer]:
+    """Create cluster DNS and, for strict rootless pods, the stand-in for all other servers."""
+    config = proxy.config
+    if not config.dns_address:
+        return []
+    network = proxy.engine.network
+    servers = [configure_dns(config, zone, network, proxy.informers, proxy.events, proxy.tasks)]
+    if rootless is not None and config.strict:
+        servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
+    return servers
 
 
 def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None:

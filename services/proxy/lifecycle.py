@@ -49,7 +49,7 @@ class Lifecycle:
         follower: Follower,
         listeners: Listeners,
         http_routes: Trigger,
-        dns: DnsServer | None,
+        dns: list[DnsServer],
         rpc: RpcServer,
         status: StatusServer,
     ) -> None:
@@ -65,8 +65,8 @@ class Lifecycle:
 
     def serve_dns(self) -> None:
         """Start serving DNS from the current zone."""
-        if self._dns is not None:
-            self._proxy.tasks.create_task(self._dns.run(), name="dns")
+        for server in self._dns:
+            self._proxy.tasks.create_task(server.run(), name="dns")
 
     async def run(
         self, predecessor: handover.Predecessor | None, firewall_opened: asyncio.Event
@@ -138,8 +138,8 @@ class Lifecycle:
         drain_s = self._proxy.config.handover_drain_s
         log.info("replaced; finishing open connections", sockets=engine.connections, max_s=drain_s)
         self._is_replaced = True
-        if self._dns is not None:
-            self._dns.stop_receiving()
+        for server in self._dns:
+            server.stop_receiving()
         with suppress(TimeoutError):
             async with asyncio.timeout(drain_s), TaskGroup() as tasks:
                 tasks.create_task(self._listeners.drain_datagrams(UDP_GRACE_S))

@@ -81,6 +81,20 @@ def configure_dns(
     return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
 
 
+def outside_dns(
+    config: Config, address: str, network: Network, tasks: asyncio.TaskGroup
+) -> "DnsServer":
+    """Build a server that forwards even the cluster's names to the host's resolvers.
+
+    Rootless pods cannot send UDP to other machines, so it stands in for their DNS servers.
+    """
+    host_resolvers = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
+    forwarder = Forwarder(host_resolvers, tasks, random.SystemRandom(), network)
+    empty_zone = Zone("invalid", address)
+    empty_zone.update(())  # marks it as loaded
+    return DnsServer(address, config.dns_port, empty_zone, forwarder, network)
+
+
 class DnsServer:
     """Responds from a zone, and forwards queries for other names."""
 

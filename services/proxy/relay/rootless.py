@@ -98,7 +98,8 @@ class BothNetworks(Network):
 
     def relay_egress(self, engine: Engine, listeners: Listeners, config: Config) -> None:
         """Relay the connections that leave the pod network; log an error if the kernel cannot."""
-        dns = Backend(config.dns_address, config.dns_port) if config.dns_address else None
+        dns_address = self._rootless.outside_dns_address if config.strict else config.dns_address
+        dns = Backend(dns_address, config.dns_port) if config.dns_address else None
         try:
             place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)
             balancer_of = partial(self._egress_balancer, listeners)

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 import pytest
 
 from pybernetes.cluster.spec import load
+from pybernetes.pytest import CommandError
 from tests.support.image_layers import archive
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.python_image import ENV, python_layer
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.timeout(300)
 
 IMAGE = "localhost:1/python:1"
 GLOBAL_ADDRESSES = ("busybox", "ip", "-o", "-4", "address", "show", "scope", "global")
+OTHER_DNS_SERVER = "192.0.2.53"
 RESOLVE = "import socket; print(socket.gethostbyname('web'))"
 
 
@@ -62,6 +64,11 @@ def test_pods_and_the_host_reach_services(user, pyb_factory):
         assert_connected(pyb, user.spec)
         global_addresses = pyb.exec("a", *GLOBAL_ADDRESSES).splitlines()
         assert [line.split()[1] for line in global_addresses] == ["eth0"]
+        # Only cluster DNS knows the cluster's names, although the proxy stands in for all servers.
+        lookup = ("busybox", "nslookup", "-type=a", "kubernetes.default.svc.cluster.local")
+        assert user.spec.kubernetes_address in pyb.exec("a", *lookup)
+        with pytest.raises(CommandError, match="can't find"):
+            pyb.exec("a", *lookup, OTHER_DNS_SERVER)
 
 
 def test_traced_pods_reach_services_once_namespaces_are_forbidden(user, pyb_factory):
