@@ -39,6 +39,7 @@ NAMESPACE = "default"
 TIMEOUT_S = 180
 POLL_S = 0.1
 CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+REPLICAS = 3
 REQUESTS = 60
 """How many requests show which pods are behind the Service."""
 ENTRIES_PER_STEP = 10
@@ -262,6 +263,16 @@ async def count_responses(url: str, times: int) -> Counter[str]:
     return pods
 
 
+async def wait_for_replicas(url: str, except_pod: str = "") -> None:
+    """Return once every replica has answered: a Service learns of ready pods a moment later."""
+    pods: set[str] = set()
+    while True:
+        pods.update(await count_responses(url, REPLICAS))
+        if len(pods - {except_pod}) >= REPLICAS:
+            return
+        await asyncio.sleep(POLL_S)
+
+
 async def deploy(api: Api, manifests: list[dict[str, Any]]) -> str:
     """Apply the manifests, and return the guestbook's URL once it has accepted an entry."""
     start_step("Deploy a guestbook with a database")
@@ -272,6 +283,7 @@ async def deploy(api: Api, manifests: list[dict[str, Any]]) -> str:
     await api.wait_for_rollout("deployment", "guestbook")
     url = f"http://{await api.node_address()}:{PORT}"
     await wait_until_reachable(url)
+    await wait_for_replicas(url)
     await sign(url, "Hello from the demo")
     report(f"All pods are ready, and {url}/ has accepted an entry.")
     return url
@@ -293,8 +305,8 @@ async def delete_web_pod(api: Api, url: str, pod: str) -> None:
     await count_responses(url, REQUESTS)
     report(f"Pod {pod} was deleted. None of {REQUESTS} requests failed.")
     await api.wait_for_rollout("deployment", "guestbook")
-    responses = await count_responses(url, REQUESTS)
-    report(f"The Deployment has replaced it, and {len(responses)} pods answer.")
+    await wait_for_replicas(url, except_pod=pod)
+    report(f"The Deployment has replaced it, and {REPLICAS} pods answer.")
 
 
 async def release_broken_version(api: Api, url: str, deployment: dict[str, Any]) -> None:

@@ -86,7 +86,7 @@ data:
 
     def stop(*_):
         def later():
-            time.sleep(1)  # requests that are still on their way find us
+            time.sleep(3)  # the Service goes on sending requests until it learns of the deletion
             server.shutdown()
         threading.Thread(target=later).start()
 
@@ -159,7 +159,7 @@ spec:
     metadata:
       labels: {app: guestbook-db}
     spec:
-      terminationGracePeriodSeconds: 5
+      terminationGracePeriodSeconds: 10
       containers:
       - name: db
         image: python:3.11-slim
@@ -205,7 +205,7 @@ spec:
     metadata:
       labels: {app: guestbook}
     spec:
-      terminationGracePeriodSeconds: 5
+      terminationGracePeriodSeconds: 10
       containers:
       - name: web
         image: python:3.11-slim
