@@ -14,6 +14,8 @@ import uvloop
 
 from tests.support import kube_apiserver
 from tests.support.api_differential import compare as api
+from tests.support.catalogue import compare as catalogue
+from tests.support.catalogue.verdicts import CLUSTERS
 from tests.support.container_differential import compare as containers
 from tests.support.node_differential import compare as node
 from tests.support.requirements import CNI_PLUGINS, kube_program, remedy, unmet
@@ -22,7 +24,7 @@ from tests.support.traffic_differential import compare as traffic
 from . import cluster, histories
 from .compare import Comparison, Outcome
 
-PARTS = ("api", "controllers", "node", "containers", "traffic")
+PARTS = ("api", "controllers", "node", "containers", "traffic", "catalogue")
 CONCURRENCY = 60
 """Histories spend most of their time waiting for timers."""
 
@@ -64,6 +66,8 @@ def _what_is_missing(part: str) -> str:
         return remedy(unmet(*containers.REQUIREMENTS))
     if part == "traffic":
         return remedy(unmet(*traffic.REQUIREMENTS))
+    if part == "catalogue":
+        return remedy(unmet(*catalogue.REQUIREMENTS))
     if part == "node":
         if os.geteuid() == 0 and kube_program("kubelet") and CNI_PLUGINS.is_dir():
             return ""
@@ -108,6 +112,10 @@ def main() -> int:
         failed = 0
         shrinks = not arguments.no_shrink
         for part in parts:
+            if part == "catalogue":  # it has no seeds
+                results = catalogue.play(catalogue.ENTRIES, CLUSTERS, directory / part)
+                failed += catalogue.report_on(results, report)
+                continue
             job = (seeds, directory / part, report, shrinks)
             if part == "node":
                 count = node.run(*job[:3], arguments.attempts, arguments.bin)

@@ -1,0 +1,125 @@
+"""Judges what the clusters did with the entries, and formats the table. Pure."""
+
+import re
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from pybernetes.contracts.forgiven import FORGIVEN
+from pybernetes.primitives.dataclass import dataclass
+
+from .entry import Entry
+
+KUBERNETES = "kubernetes"
+STRICT = "strict"
+ROOTLESS = "strict-rootless"
+DEFAULT = "default"
+CLUSTERS = (KUBERNETES, STRICT, ROOTLESS, DEFAULT)
+COLUMN_WIDTH = 17
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What came of one variant of an entry on one cluster."""
+
+    failure: str = ""
+    """Why the user's test failed; empty if it passed."""
+    error: str = ""
+    """Why the test could not be carried out."""
+    events: tuple[str, ...] = ()
+    """The events with a reason of `contracts/forgiven.py`, each as `REASON: MESSAGE`."""
+
+
+class Verdict(StrEnum):
+    """What a cluster makes of an entry."""
+
+    FOUND = "found"
+    """The buggy application fails with its symptom, and the twin passes without an event."""
+    HIDDEN = "hidden"
+    REPORTED = "hidden, reported"
+    """Both pass, but an event says that the cluster has forgiven the bug."""
+    LIMITED = "named limit"
+    """The verdict differs from Kubernetes', and `up` has named the cause."""
+    OTHER_SYMPTOM = "other symptom"
+    TWIN_FAILS = "twin fails"
+    FALSE_ALARM = "twin has event"
+    ERROR = "error"
+
+
+ACCEPTED = {
+    KUBERNETES: {Verdict.FOUND},
+    STRICT: {Verdict.FOUND, Verdict.LIMITED},
+    ROOTLESS: {Verdict.FOUND, Verdict.LIMITED},
+    DEFAULT: {
+        Verdict.FOUND,
+        Verdict.LIMITED,
+        Verdict.HIDDEN,
+        Verdict.REPORTED,
+        Verdict.OTHER_SYMPTOM,
+    },
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """Both variants of an entry on one cluster."""
+
+    entry: Entry
+    cluster: str
+    buggy: Outcome
+    twin: Outcome
+    notes: str = ""
+    """What `up` has printed."""
+
+    @property
+    def verdict(self) -> Verdict:
+        verdict = self._verdict_without_limits()
+        is_limit_named = self.entry.limit and self.entry.limit in self.notes
+        if is_limit_named and verdict in (Verdict.HIDDEN, Verdict.TWIN_FAILS):
+            return Verdict.LIMITED
+        return verdict
+
+    def _verdict_without_limits(self) -> Verdict:
+        if self.buggy.error or self.twin.error:
+            return Verdict.ERROR
+        if self.twin.failure:
+            return Verdict.TWIN_FAILS
+        if self.twin.events:
+            return Verdict.FALSE_ALARM
+        if not self.buggy.failure:
+            is_reported = any(event.startswith(f"{FORGIVEN}:") for event in self.buggy.events)
+            return Verdict.REPORTED if is_reported else Verdict.HIDDEN
+        has_symptom = re.search(self.entry.symptom, self.buggy.failure, re.DOTALL)
+        return Verdict.FOUND if has_symptom else Verdict.OTHER_SYMPTOM
+
+    @property
+    def is_accepted(self) -> bool:
+        return self.verdict in ACCEPTED[self.cluster]
+
+    def describe(self) -> str:
+        lines = [f"{self.entry.name} on {self.cluster}: {self.verdict}"]
+        for variant, outcome in (("bug", self.buggy), ("twin", self.twin)):
+            lines.append(f"  {variant}: {outcome.error or outcome.failure or 'passes'}")
+            lines += [f"    {event}" for event in outcome.events]
+        return "\n".join(lines)
+
+
+def format_table(results: Sequence[Result]) -> str:
+    """Return a row for each entry, and the totals of each cluster. A `!` marks a wrong verdict."""
+    clusters = list(dict.fromkeys(result.cluster for result in results))
+    rows: dict[str, dict[str, str]] = {"": {cluster: cluster for cluster in clusters}}
+    for result in results:
+        mark = "" if result.is_accepted else "!"
+        rows.setdefault(result.entry.name, {})[result.cluster] = mark + result.verdict
+    name_width = max(map(len, rows))
+    lines = [_format_row(name.ljust(name_width), cells) for name, cells in rows.items()]
+    for cluster in clusters:
+        verdicts = [result.verdict for result in results if result.cluster == cluster]
+        counts = [
+            f"{verdicts.count(verdict)} {verdict}" for verdict in Verdict if verdict in verdicts
+        ]
+        lines.append(f"{cluster}: {'; '.join(counts)}")
+    return "\n".join(lines)
+
+
+def _format_row(name: str, cells: Mapping[str, str]) -> str:
+    return "  ".join([name, *(cell.ljust(COLUMN_WIDTH) for cell in cells.values())]).rstrip()
