@@ -149,11 +149,13 @@ class EventRecorder:
         field_path: str = "",
         component: str = "",
         annotations: Mapping[str, str] = {},
+        topic: str = "",
     ) -> None:
         """Record that something happened to `obj`; `type_` is `Normal` or `Warning`.
 
         `field_path` names a part of the object, such as `spec.containers{web}`. `component`
-        overrides the recorder's source component.
+        overrides the recorder's source component. Events with the same `topic` update one Event,
+        which shows the latest message.
         """
         meta = obj.metadata
         now = self._clock.now()
@@ -167,8 +169,8 @@ class EventRecorder:
             meta.uid,
         )
         message = message[:MESSAGE_CHARACTERS_MAX]
-        key_message = message
-        if self._aggregator.should_aggregate((*object_key, type_, reason), message, now):
+        key_message = topic or message
+        if self._aggregator.should_aggregate((*object_key, type_, reason), key_message, now):
             key_message = COMBINED_PREFIX  # all aggregated events count as repeats of one Event
             message = f"{COMBINED_PREFIX}{message}"[:MESSAGE_CHARACTERS_MAX]
         if not self._spam_filter.take_token((*object_key, type_), now):

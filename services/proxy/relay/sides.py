@@ -54,6 +54,7 @@ class Side(Struct, eq=False):
     is_shut_down: bool = False  # for writing
     is_bulk: bool = False  # it sends enough for splice(2) to pay off
     doubt: Doubt | None = None
+    has_answered_probe: bool = False
 
     # Only on a backend's side.
     backend: Backend | None = None

@@ -48,13 +48,15 @@ SILENCE_MAX_S: Final = 86_400.0
 """A connection is reset after so long a silence. kube-proxy's conntrack forgets it then too."""
 
 _IP_MINTTL: Final = 21
+_ESTABLISHED: Final = 1
 _TTL_MAX: Final = 255
-_TCP_INFO: Final = struct.Struct("=24xI28xI80xI4xI")
+_TCP_INFO: Final = struct.Struct("=B23xI28xI80xI4xI")
 
 
 class _State(NamedTuple):
     """Some fields of `struct tcp_info`."""
 
+    tcp_state: int
     unacknowledged_count: int
     quiet_ms: int
     """The time since the last ACK arrived."""
@@ -199,7 +201,15 @@ class Silences:
 
     def _probe_first(self, side: Side, state: _State, now_s: float) -> None:
         """Probe a trusted side, and doubt it unless it answers at once, as a local one does."""
-        if self._send_probe(side) and _state_of(side).segment_count == state.segment_count:
+        if not self._send_probe(side):
+            return
+        if _state_of(side).segment_count != state.segment_count:
+            side.has_answered_probe = True
+            return
+        # An end that ignores our probe must get a packet from the kernel that it can answer. On a
+        # half-closed connection, the kernel sends only retransmissions.
+        has_fallback = state.tcp_state == _ESTABLISHED or state.unacknowledged_count
+        if has_fallback or side.has_answered_probe:
             side.doubt = Doubt(state.segment_count, since_s=now_s)
             self._doubted[side] = None
 

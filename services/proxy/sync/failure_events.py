@@ -121,7 +121,7 @@ class FailureEvents:
             return
         reason = forgiven.FORGIVEN if total.is_hidden else forgiven.CONNECTIONS_FAILED
         message = failures.format_message(total, self._current_slices(total.route))
-        self._events.event(service, "Warning", reason, message)
+        self._events.event(service, "Warning", reason, message, topic=str(total.backend))
 
     async def _test_departed(self, departure: _Departure) -> None:
         """Count the connections that kube-proxy would have sent to a pod that no longer accepts."""

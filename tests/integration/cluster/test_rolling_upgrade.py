@@ -1,5 +1,6 @@
 """`pybernetes up` after a package upgrade fails no request, and makes nothing unready."""
 
+import errno
 import json
 import signal
 import socket
@@ -203,6 +204,24 @@ def slow_request(machine):
         yield connection
 
 
+def assert_a_closed_port_refuses(machine):
+    """A listener that the proxy has inherited holds SYNs again once the handover is over."""
+    address = machine.kubectl_json("get", "service/web")["spec"]["clusterIP"]
+
+    def set_target_port(port):
+        patch = [{"op": "replace", "path": "/spec/ports/0/targetPort", "value": port}]
+        machine.kubectl("patch", "service/web", "--type=json", f"--patch={json.dumps(patch)}")
+
+    def connect_error():
+        with machine.socket() as connection:
+            return connection.connect_ex((address, 80))
+
+    set_target_port(PORT + 1)
+    until(connect_error, errno.ECONNREFUSED)
+    assert {connect_error() for _ in range(20)} == {errno.ECONNREFUSED}
+    set_target_port(PORT)
+
+
 def test_a_single_machine_upgrade_is_seamless_and_survives_proxy_failures(lab):
     machine = lab.add("one")
     script = "ip -4 route show table all; nft list tables"
@@ -236,6 +255,7 @@ def test_a_single_machine_upgrade_is_seamless_and_survives_proxy_failures(lab):
         old = pid_of(machine, "proxy")
         upgrade(machine)
         until(partial(is_running, machine, old), False)
+    assert_a_closed_port_refuses(machine)
 
     socket_file.unlink()  # as with the proxy of an earlier release
     old = pid_of(machine, "proxy")

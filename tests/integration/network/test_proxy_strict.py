@@ -103,7 +103,7 @@ async def test_a_ready_pod_that_refuses_is_named_in_an_event(tmp_path, is_strict
         replies = {await shop.ask() for _ in range(50)}
         assert replies == ({b"a", b""} if is_strict else {b"a"})
         await eventually(lambda: bool(shop.events()))
-        reason, message = shop.events()[0]
+        ((reason, message),) = shop.events()
     assert reason == (forgiven.CONNECTIONS_FAILED if is_strict else forgiven.FORGIVEN)
     assert f"pod b is Ready but refuses port {shop.target_port}. Add a readinessProbe" in message
 

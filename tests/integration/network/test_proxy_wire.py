@@ -377,20 +377,26 @@ async def test_a_connection_without_timeouts_outlasts_a_silence(relay: Relay, si
     assert deaf_count(relay) == 0
 
 
-async def test_probes_disturb_neither_data_nor_a_half_closed_connection(
-    relay: Relay, monkeypatch
+@pytest.mark.parametrize("is_half_closed", [False, True])
+@pytest.mark.parametrize("ignores_probes", [False, True])
+async def test_probes_do_not_disturb_a_healthy_connection(
+    relay: Relay, monkeypatch, is_half_closed: bool, ignores_probes: bool
 ) -> None:
+    if ignores_probes:  # as a system does that requires TCP's timestamp option
+        chain = "add chain ip picky in { type filter hook input priority 0; }"
+        nft(f"add table ip picky; {chain}; add rule ip picky in ip length 41 drop")
     monkeypatch.setattr(silences, "SWEEP_S", 0.1)
     server, backend = relay.server()
     relay.serve(backend)
     client, accepted = await in_thread(relay.pair, server)
     set_keepalive(client)
-    client.shutdown(socket.SHUT_WR)
+    if is_half_closed:
+        client.shutdown(socket.SHUT_WR)
+        assert await in_thread(accepted.recv, 1) == b""
 
     def scenario() -> None:
-        assert accepted.recv(1) == b""
-        for number in range(4):
-            assert select.select([client], [], [], 1.0)[0] == [], "no probe's byte is delivered"
+        for number in range(2):
+            assert select.select([client], [], [], 2.0)[0] == [], "no probe's byte is delivered"
             assert deaf_count(relay) == 0
             accepted.sendall(b"%d" % number)
             assert client.recv(10) == b"%d" % number

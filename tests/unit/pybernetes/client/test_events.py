@@ -48,6 +48,17 @@ async def test_event_has_source_reason_and_involved_object(
     assert event.first_timestamp == event.last_timestamp is not None
 
 
+async def test_events_with_one_topic_update_one_event(
+    recorder: EventRecorder, fake: FakeObjects
+) -> None:
+    for number in range(12):
+        recorder.event(POD, "Warning", "Failed", f"{number} so far", topic="failures")
+        await flush(recorder)
+    assert [(each.message, each.count) for each in fake.list(Event, "default")] == [
+        ("11 so far", 12)
+    ]
+
+
 async def test_unsent_events_count_as_pending_work(
     recorder: EventRecorder, client: ObjectsClient
 ) -> None:
