@@ -34,6 +34,8 @@ POD_AT = {End.CLIENT: CLIENT, End.SERVER: SERVER}
 SIZES_BYTES = (1, 100, 10_000)
 DELIVERY = Wait(2.0)
 """A FIN or RST has arrived after this, even on a busy machine."""
+ACKNOWLEDGEMENT = Wait(0.5)
+"""A delayed ACK has been sent after this. Keepalive does not start while data lacks its ACK."""
 RETRANSMISSION_S = 40.0
 """After a silence, TCP waits up to as long again before it retransmits."""
 LATENESS_S = 2 * TIME_TOLERANCE_S
@@ -103,7 +105,7 @@ def silence(script: Script) -> None:
     _open(script, client)
     if script.chance(0.3):
         script.add(SetKeepalive(end, idle_s=2, interval_s=5, probes=9))
-    script.add(Vanish(absent))
+    script.add(ACKNOWLEDGEMENT, Vanish(absent))
     duration_s = script.rng.choice([3, 8, 15])
     ending = script.rng.choice(["idle", "sending", "closing", "reboot"])
     if ending == "idle":
@@ -142,12 +144,14 @@ def timeouts(script: Script) -> None:
         if script.chance(0.3):
             script.add(AwaitFailure(end, due_s + 1))  # a peer that is only idle answers the probes
         _exchange(script)
-        script.add(Vanish(absent), AwaitFailure(end, due_s + LATENESS_S))
+        script.add(ACKNOWLEDGEMENT, Vanish(absent), AwaitFailure(end, due_s + LATENESS_S))
         return
     due_s = script.rng.randint(4, 10)
     script.add(SetUserTimeout(end, due_s))
     if cause == "unacknowledged":
-        script.add(Vanish(absent), Wait(script.rng.choice([0, 0, 1, 6])), Send(end))
+        script.add(
+            ACKNOWLEDGEMENT, Vanish(absent), Wait(script.rng.choice([0, 0, 1, 6])), Send(end)
+        )
     else:
         script.add(Fill(end))
     script.add(AwaitFailure(end, due_s + LATENESS_S))

@@ -3,6 +3,7 @@
 A pod's readiness follows a readiness gate, which needs no probes.
 """
 
+import asyncio
 import itertools
 import os
 from contextlib import suppress
@@ -23,6 +24,8 @@ GRACE_S = 600
 SLEEP_S = 1_000_000
 FIRST_NAMED_PORT = 9000
 NAMED_PORTS = 1000
+STARTS_MAX = 4
+"""More pods starting at once would starve the clients of running histories."""
 
 
 def image() -> bytes:
@@ -52,6 +55,7 @@ class Pods:
         self._api = api
         self._numbers = itertools.count()
         self._idle: list[Pod] = []
+        self._starts = asyncio.Semaphore(STARTS_MAX)
 
     def close(self) -> None:
         for pod in self._idle:
@@ -59,7 +63,8 @@ class Pods:
 
     async def borrow(self, service: str = "") -> Pod:
         """Return a ready pod that only this Service selects."""
-        pod = self._idle.pop(0) if self._idle else await self._create()
+        async with self._starts:
+            pod = self._idle.pop(0) if self._idle else await self._create()
         await self.set_service(pod, service)
         await self.set_ready(pod, True)
         return pod
@@ -105,16 +110,22 @@ class Pods:
         name = f"pod-{number}"
         named_port = FIRST_NAMED_PORT + number % NAMED_PORTS
         await self._api.request("POST", PODS, _manifest(name, named_port))
-        ip = await eventually(lambda: self._ip_once_running(name))
+        await eventually(lambda: self._progress(name), "Running")
+        ip = (await self._status(name))["podIP"]
         namespace = self._machine.path(f"/proc/{self._find_process(name)}/ns/net")
         return Pod(name, ip, named_port, Network(os.open(namespace, os.O_RDONLY)))
 
-    async def _ip_once_running(self, name: str) -> str:
-        status = (await self._api.request("GET", f"{PODS}/{name}"))["status"]
-        return str(status.get("podIP", "")) if status["phase"] == "Running" else ""
+    async def _status(self, name: str) -> Json:
+        return dict((await self._api.request("GET", f"{PODS}/{name}"))["status"])
+
+    async def _progress(self, name: str) -> str:
+        """Return "Running", or a description for the error message."""
+        status = await self._status(name)
+        is_running = status["phase"] == "Running" and "podIP" in status
+        return "Running" if is_running else f"{name}: {status}"
 
     async def _ready_condition(self, pod: Pod) -> str:
-        status = (await self._api.request("GET", f"{PODS}/{pod.name}"))["status"]
+        status = await self._status(pod.name)
         return str(next(each["status"] for each in status["conditions"] if each["type"] == "Ready"))
 
     def _find_process(self, name: str) -> int:
