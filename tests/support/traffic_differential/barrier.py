@@ -19,8 +19,6 @@ from .steps import Behavior, Endpoint, Protocol, Service
 NAME = "barrier"
 PORTS = range(2000, 4000)
 ATTEMPT_S = 0.25
-AFTERMATH_S = 1.0
-"""kube-proxy deletes stale UDP flows after it has written its rules, and CoreDNS is on its own."""
 
 
 class Barrier:
@@ -41,7 +39,6 @@ class Barrier:
                 self._started_rounds += 1
                 await self._move()
                 self._finished_round = self._started_rounds
-        await asyncio.sleep(AFTERMATH_S)
 
     async def _move(self) -> None:
         port = next(self._ports)

@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.machines.kubernetes_machine import NODE
 from tests.support.machines.router import Router
-from tests.support.machines.sides import Reference, Side
+from tests.support.machines.sides import Ours, Reference, Side
 from tests.support.waiting import eventually
 
 from . import api, steps
@@ -69,6 +69,7 @@ class Cluster:
     node_ip: str
     dns_ip: str
     assigns_load_balancers: bool
+    is_rootless: bool
 
 
 @asynccontextmanager
@@ -95,4 +96,5 @@ async def connect(side: Side) -> AsyncIterator[Cluster]:
             node_ip=addresses["InternalIP"],
             dns_ip=dns["spec"]["clusterIP"],
             assigns_load_balancers=not isinstance(side, Reference),
+            is_rootless=isinstance(side, Ours) and side.is_rootless,
         )

@@ -4,6 +4,7 @@ import asyncio
 import resource
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from pathlib import Path
 
 from tests.support.machines import sides
@@ -32,21 +33,29 @@ class Performance:
 
     def __init__(self, side: Side, plays: Mapping[int, History]) -> None:
         self.transcripts: dict[int, Future[Transcript]] = {seed: Future() for seed in plays}
-        self.is_cancelled = False
         self._side = side
         self._plays = plays
+        self._loop = asyncio.SelectorEventLoop()
+        self._task = self._loop.create_task(self._play_all())
 
     def run(self) -> None:
-        with self._side.machine.network():
-            asyncio.run(self._play_all())
+        with (
+            self._side.machine.network(),
+            asyncio.Runner(loop_factory=lambda: self._loop) as runner,
+        ):
+            runner.get_loop().run_until_complete(self._task)
+
+    def cancel(self) -> None:
+        """Make `run` return soon. Any thread may call this."""
+        with suppress(RuntimeError):  # it has returned, and closed the loop
+            self._loop.call_soon_threadsafe(self._task.cancel)
 
     async def _play_all(self) -> None:
         waiting = iter(self._plays.items())
 
         async def play_in_turn(shared: cluster.Cluster) -> None:
             for seed, history in waiting:
-                if not self.is_cancelled:
-                    self.transcripts[seed].set_result(await play(shared, history))
+                self.transcripts[seed].set_result(await play(shared, history))
 
         async with cluster.connect(self._side) as shared, asyncio.TaskGroup() as group:
             for _ in range(CONCURRENCY):
@@ -61,13 +70,13 @@ def run(
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     plays = {seed: histories.generate(seed) for seed in seeds}
     both = [CLUSTERS[kind](), Reference()]
-    performances = [Performance(side, plays) for side in both]
     failed = 0
     with (
         sides.running(directory, *both, images=[pods.image()]) as lab,
         ThreadPoolExecutor() as pool,
     ):
         cluster.prepare_router(lab.router)
+        performances = [Performance(side, plays) for side in both]
         runs = [pool.submit(performance.run) for performance in performances]
         try:
             for seed, history in plays.items():
@@ -78,9 +87,10 @@ def run(
                 verdict = verdict_on(history, ours, reference, is_rootless=kind == "rootless")
                 report(f"seed {seed} ({history.theme}): {verdict.text}")
                 failed += verdict.differs
-        finally:
+        except BaseException:
             for performance in performances:
-                performance.is_cancelled = True
+                performance.cancel()
+            raise
         for running in runs:
             running.result()
     return failed

@@ -137,7 +137,7 @@ class Player:
                 return self._describe(await clients.read_greeting(self._flow))
 
     async def _sample(self, step: Sample) -> Observation:
-        addresses = await self._addresses_of(step.front)
+        addresses = await self._addresses_of(step.client, step.front)
         if not addresses:
             return once("no address")
         counts = await self._count(step.client, addresses, FIRST_REQUESTS)
@@ -170,7 +170,9 @@ class Player:
 
     async def _show_source(self, step: ShowSource) -> str:
         for _ in range(OPEN_ATTEMPTS):
-            reply = await self._request(step.client, self._stage.address_of(step.front))
+            reply = await self._request(
+                step.client, self._stage.address_of(step.client, step.front)
+            )
             if not isinstance(reply, Greeting):
                 return reply
             if reply.pod_ip == self._stage.pods[step.pod].ip:
@@ -179,7 +181,7 @@ class Player:
         return "never reached"
 
     async def _pin(self, step: Pin) -> str:
-        reply = await self._request(step.client, self._stage.address_of(step.front))
+        reply = await self._request(step.client, self._stage.address_of(step.client, step.front))
         if (
             isinstance(reply, Greeting)
             and (chosen := self._stage.name_of(reply.pod_ip)) in step.pods
@@ -192,7 +194,9 @@ class Player:
     async def _roam(self, step: Roam) -> str:
         seen = set()
         for _ in range(ROAM_REQUESTS):
-            reply = await self._request(step.client, self._stage.address_of(step.front))
+            reply = await self._request(
+                step.client, self._stage.address_of(step.client, step.front)
+            )
             if not isinstance(reply, Greeting):
                 return reply
             seen.add(reply.pod_ip)
@@ -205,7 +209,7 @@ class Player:
         """A TCP client sends nothing, so the server speaks first."""
         is_tcp = self._stage.protocol is Protocol.TCP
         greet = clients.read_greeting if is_tcp else clients.ask
-        address = self._stage.address_of(step.front)
+        address = self._stage.address_of(step.client, step.front)
         for _ in range(OPEN_ATTEMPTS):
             sock = self._stage.network_of(step.client).client_socket(self._stage.protocol)
             reply = await clients.connect(sock, address, OPEN_TIMEOUT_S) or await greet(sock)
@@ -219,9 +223,9 @@ class Player:
                 return reply
         return "never reached"
 
-    async def _addresses_of(self, front: Front) -> list[Address]:
+    async def _addresses_of(self, client: str, front: Front) -> list[Address]:
         if front not in (Front.NAME, Front.ALIAS):
-            return [self._stage.address_of(front)]
+            return [self._stage.address_of(client, front)]
         service = self._stage.service
         port = TARGET_PORT if service.is_headless else service.port
         return [(ip, port) for ip in (await self._resolve(front)).addresses]

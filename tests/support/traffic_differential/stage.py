@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from pybernetes.linux import high_ports
 from tests.support.waiting import eventually
 
 from . import manifests
@@ -20,6 +21,7 @@ from .steps import (
     DeleteService,
     Front,
     History,
+    Protocol,
     Remove,
     Service,
     SetEndpoints,
@@ -59,9 +61,9 @@ class Stage:
         names[self.cluster_ip] = Front.CLUSTER_IP
         return names.get(ip, f"the stranger {ip}")
 
-    def address_of(self, front: Front) -> Address:
-        """Return the address of a front that needs no DNS."""
-        return {
+    def address_of(self, client: str, front: Front) -> Address:
+        """Return a client's address for a front that needs no DNS."""
+        ip, port = {
             Front.CLUSTER_IP: (self.cluster_ip, self.service.port),
             Front.MISSING_PORT: (self.cluster_ip, MISSING_PORT),
             Front.NODE_PORT: (self.cluster.node_ip, self.identity.node_port),
@@ -69,6 +71,10 @@ class Stage:
             Front.LOAD_BALANCER: (self._load_balancer_ip, self.service.port),
             Front.EXTERNAL_IP: (self.identity.external_ip, self.service.port),
         }[front]
+        if client == NODE and self.cluster.is_rootless:  # see docs/rootless.md#network
+            ip = high_ports.on_loopback(ip) if ip == self.cluster_ip else ip
+            port += high_ports.OFFSET if port < high_ports.UNPRIVILEGED_PORT_START else 0
+        return ip, port
 
     async def set_up(self) -> None:
         async def borrow(name: str, service: str) -> None:
@@ -123,6 +129,10 @@ class Stage:
         if self._has_controller_slices:
             await eventually(self._listed_endpoints, self._expected_endpoints())
         await self.cluster.barrier.wait()
+        if self.protocol is Protocol.UDP or self._history.uses_dns:
+            # kube-proxy deletes stale UDP flows only after it has written its rules. CoreDNS has
+            # watches of its own, for which a round leaves a second.
+            await self.cluster.barrier.wait()
         self._is_settled = True
 
     async def _write_service(self, step: Service) -> None:

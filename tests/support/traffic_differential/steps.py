@@ -295,3 +295,7 @@ class History:
     clients: tuple[str, ...]
     """The pods that are only clients."""
     steps: tuple[Step, ...]
+
+    @property
+    def uses_dns(self) -> bool:
+        return any(isinstance(step, Resolve) for step in self.steps)
