@@ -1,11 +1,29 @@
-"""The differences that docs/differences.md allows, by the names of its rows."""
+"""The differences that docs/differences.md allows, by the names of its rows.
+
+A rule names the outcomes of both sides, so a third outcome in the same situation still differs.
+"""
 
 from collections.abc import Callable
 
 from pybernetes.primitives.dataclass import dataclass
 
-from .outcomes import Observation
-from .steps import History, Step
+from .connection_themes import SERVER
+from .outcomes import NO_CONNECTION, NO_RESPONSE, REFUSED, Observation, answered_by
+from .steps import (
+    NODE,
+    Ask,
+    Change,
+    DeleteService,
+    Front,
+    History,
+    Protocol,
+    Resolve,
+    Sample,
+    Service,
+    SetReady,
+    SetSelected,
+    Step,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,8 +40,75 @@ class Difference:
     def step(self) -> Step:
         return self.history.steps[self.index]
 
+    @property
+    def earlier_steps(self) -> tuple[Step, ...]:
+        return self.history.steps[: self.index]
 
-ROWS: dict[str, Callable[[Difference], bool]] = {}
+    @property
+    def service(self) -> Service:
+        return [step for step in self.earlier_steps if isinstance(step, Service)][-1]
+
+    @property
+    def is_service_deleted(self) -> bool:
+        return DeleteService() in self.earlier_steps
+
+    @property
+    def silence(self) -> str:
+        """The outcome of a request whose packets are lost."""
+        return NO_CONNECTION if self.history.protocol is Protocol.TCP else NO_RESPONSE
+
+    def is_between(self, *, ours: str, reference: str) -> bool:
+        """Return whether each side has this outcome and no other."""
+        return self.ours.counts.keys() == {ours} and self.reference.counts.keys() == {reference}
+
+
+def _unknown_address(difference: Difference) -> bool:
+    step = difference.step
+    if not isinstance(step, Sample):
+        return False
+    was_assigned = step.front in (Front.CLUSTER_IP, Front.LOAD_BALANCER)
+    is_unknown = step.front is Front.MISSING_PORT or (
+        was_assigned and difference.is_service_deleted
+    )
+    return is_unknown and difference.is_between(ours=REFUSED, reference=difference.silence)
+
+
+def _refusals_on_the_node(difference: Difference) -> bool:
+    step = difference.step
+    if not isinstance(step, Sample) or step.client != NODE:
+        return False
+    if difference.is_between(ours=REFUSED, reference="EPERM"):
+        return True
+    is_external = step.front in (Front.LOAD_BALANCER, Front.EXTERNAL_IP)
+    is_lost = difference.is_between(ours=REFUSED, reference=difference.silence)
+    return is_external and is_lost and difference.service.admits_clients
+
+
+def _stale_udp_flows(difference: Difference) -> bool:
+    if not isinstance(difference.step, Ask):
+        return False
+    last_change = [step for step in difference.earlier_steps if isinstance(step, Change)][-1]
+    has_left = last_change in (SetReady(SERVER, False), SetSelected(SERVER, False))
+    was_last = difference.history.backends == (SERVER,)
+    if not difference.is_service_deleted and not (has_left and was_last):
+        return False
+    return any(
+        difference.is_between(ours=failure, reference=answered_by(SERVER))
+        for failure in (REFUSED, NO_RESPONSE)
+    )
+
+
+def _dangling_external_name(difference: Difference) -> bool:
+    is_alias = difference.step == Resolve(Front.ALIAS)
+    return is_alias and difference.is_between(ours="NXDOMAIN [CNAME]", reference="NOERROR []")
+
+
+ROWS: dict[str, Callable[[Difference], bool]] = {
+    "Unknown addresses": _unknown_address,
+    "Refusals on the node": _refusals_on_the_node,
+    "Stale UDP flows": _stale_udp_flows,
+    "Dangling ExternalName": _dangling_external_name,
+}
 
 
 def listed_row(difference: Difference) -> str:
