@@ -52,6 +52,13 @@ class _Affinity:
     """Whether the backend has accepted the client. If so, the client returns after a failure."""
 
 
+class Affinities(dict[str, _Affinity]):
+    """The backend of each client IP, least recently used first.
+
+    The frontends of a Service port share them, so a client keeps its backend at each address.
+    """
+
+
 class Balancer:
     """The load balancer of one frontend."""
 
@@ -63,6 +70,7 @@ class Balancer:
         rng: random.Random,
         *,
         is_strict: bool = False,
+        affinities: Affinities | None = None,
     ) -> None:
         self.is_strict = is_strict
         self.served_count = 0
@@ -70,7 +78,7 @@ class Balancer:
         self._load = load
         self._outliers = outliers
         self._rng = rng
-        self._affinities: dict[str, _Affinity] = {}  # by client IP, least recently used first
+        self._affinities = Affinities() if affinities is None else affinities
         self.swap(route)
 
     def swap(self, route: Route) -> None:

@@ -277,6 +277,7 @@ class ServiceRoutes:
             origin=origin,
             terminating=() if front.protocol == TCP else endpoints.terminating(),
             is_masqueraded=is_external and not self._is_external_policy_local,
+            has_only_remote_endpoints=not backends and bool(endpoints.cluster(())),
             slices=endpoints.slices,
         )
 

@@ -125,6 +125,8 @@ class Route:
     """For UDP, the terminating backends that still serve. Open flows stay with them."""
     is_masqueraded: bool = False
     """Whether kube-proxy would replace the client's address with the node's."""
+    has_only_remote_endpoints: bool = False
+    """Whether a traffic policy is the reason for having no backends. kube-proxy then drops."""
     slices: tuple[EndpointSlice, ...] = field(default=(), compare=False, repr=False)
     """The EndpointSlices that the backends came from, in which events find a pod's name."""
 

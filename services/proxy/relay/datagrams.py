@@ -167,7 +167,11 @@ class Datagrams:
             self.report_failure(
                 Failure(balancer.route, flow.backend, errno.ECONNREFUSED, is_hidden)
             )
-        if not balancer.is_strict:
+        if balancer.is_strict:
+            # uvloop stops watching a socket that has reported an error.
+            self._loop.remove_reader(flow.backend_sock)
+            self._loop.add_reader(flow.backend_sock, self._relay_from_backend, flow)
+        else:
             self._close_flow(flow)
 
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:

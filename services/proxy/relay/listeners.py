@@ -20,10 +20,11 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Balancer, Load
+from ..core.balancer import Affinities, Balancer, Load
 from ..core.outliers import Outliers
 from ..core.table import UDP, Backend, Front, Origin, Route
 from ..network.port_rules import PortRules
@@ -81,6 +82,8 @@ class Listeners:
         self._route_counts: Counter[Backend] = Counter()
         """How many routes have each backend."""
         self._balancers: dict[Front, Balancer] = {}
+        self._affinities: WeakValueDictionary[object, Affinities] = WeakValueDictionary()
+        """By Service port, for as long as the port has a balancer."""
         self._socket_closers: dict[Front, dict[Place, Callable[[], None]]] = {}
         self._bind_errors: dict[Front, str] = {}
         """The last error of each frontend that could not be bound."""
@@ -112,19 +115,17 @@ class Listeners:
         """Apply route changes; None removes a route. Established connections stay open."""
         for front, route in changes.items():
             if front in self._balancers:
-                old_settings = _listener_settings(self.routes[front])
-                if _listener_settings(route) != old_settings:
+                old_settings = self._listener_settings(self.routes[front])
+                if self._listener_settings(route) != old_settings:
                     self._close_front(front)
             self._record_route(front, route)
         for front, route in changes.items():
-            if route is None or not route.needs_listener:
+            if route is None or not self._needs_listener(route):
                 continue
             if front in self._balancers:
                 self._swap_route(self._balancers[front], route)
             else:
-                self._balancers[front] = Balancer(
-                    route, self._load, self._outliers, self._rng, is_strict=self._is_strict
-                )
+                self._balancers[front] = self._new_balancer(route)
                 self._open_front(front)
         self._outliers.retain(self._route_counts)
         self._retry_later()
@@ -155,6 +156,28 @@ class Listeners:
         if self._retry_timer is not None:
             self._retry_timer.cancel()
 
+    def _needs_listener(self, route: Route) -> bool:
+        """A strict proxy also listens in order to drop what the kernel would refuse."""
+        can_drop = self._is_strict and self._engine.network.wire is not None
+        return route.needs_listener or (can_drop and route.has_only_remote_endpoints)
+
+    def _listener_settings(self, route: Route | None) -> object:
+        """Return a key that is equal for routes that can share their sockets."""
+        if route is None:
+            return None
+        return self._needs_listener(route), route.origin, route.local_endpoints is None
+
+    def _new_balancer(self, route: Route) -> Balancer:
+        service_port = (route.service, route.pod_uid, route.port_name, route.front.protocol)
+        return Balancer(
+            route,
+            self._load,
+            self._outliers,
+            self._rng,
+            is_strict=self._is_strict,
+            affinities=self._affinities.setdefault(service_port, Affinities()),
+        )
+
     def _swap_route(self, balancer: Balancer, route: Route) -> None:
         old_route = balancer.route
         balancer.swap(route)
@@ -175,7 +198,7 @@ class Listeners:
         # server of the host that listens on the same port.
         steering = self._engine.network.steering
         if steering is not None and front.protocol != UDP and steering.covers(front.address):
-            is_refused = route is not None and not route.needs_listener
+            is_refused = route is not None and not self._needs_listener(route)
             steering.set_refused(front.address, front.port, is_refused=is_refused)
         if old_route is None:
             return
@@ -257,10 +280,3 @@ class Listeners:
         for front in list(self._bind_errors):
             self._open_front(front)
         self._retry_later()
-
-
-def _listener_settings(route: Route | None) -> object:
-    """Return a key that is equal for routes that can share their sockets."""
-    if route is None:
-        return None
-    return route.needs_listener, route.origin, route.local_endpoints is None

@@ -26,7 +26,7 @@ from ..config import Config
 from ..core import firewall, nft
 from ..core.balancer import Balancer, Load
 from ..core.outliers import Outliers
-from ..core.table import LOOPBACK, Backend, Front, Inconsistent, Route
+from ..core.table import LOOPBACK, UDP, Backend, Front, Inconsistent, Route
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
 from .bound import Bound
@@ -65,13 +65,18 @@ class BothNetworks(Network):
         return super().socket_for(address, kind)
 
     def places(self, front: Front) -> list[Place]:
-        """Return where to listen for a frontend: in both networks if it is a cluster IP."""
+        """Return where to listen for a frontend: in both networks if it is a cluster IP.
+
+        So does a UDP port of a node, because the egress relay carries only TCP.
+        """
         address = IPv4Address(front.address)
-        if address not in self._rootless.services and address not in self._rootless.host_services:
-            return super().places(front)
-        host_front = Front(on_loopback(front.address), port_on_host(front.port), front.protocol)
-        on_host = super().places(host_front)
-        return [Place(front.address, front.port, self._pod_network_socket), *on_host]
+        for_pods = Place(front.address, front.port, self._pod_network_socket)
+        if address in self._rootless.services or address in self._rootless.host_services:
+            host_front = Front(on_loopback(front.address), port_on_host(front.port), front.protocol)
+            return [for_pods, *super().places(host_front)]
+        if front.protocol == UDP and address.is_loopback and front.address != LOOPBACK:
+            return [for_pods, *super().places(front)]
+        return super().places(front)
 
     def open_wire(self) -> Wire:
         return Wire(self._wire_socket)

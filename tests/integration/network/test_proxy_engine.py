@@ -403,6 +403,17 @@ async def test_connection_burst_is_served_at_any_backlog_without_leaks(
     await eventually(lambda: proxy.engine.connections, 0)
 
 
+async def test_the_addresses_of_a_service_port_share_session_affinity(proxy: Proxy) -> None:
+    listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, random.Random(1), print)
+    backends = tuple(Backend(f"10.244.1.{host}", 80) for host in range(2, 200))
+    services = {Front(*closed_backend()): name for name in ("shop/web", "shop/web", "shop/other")}
+    listeners.apply(
+        {front: Route(name, "", front, backends, affinity_s=60) for front, name in services.items()}
+    )
+    first, second, other = (listeners.balancer_of(front).pick("10.1.1.1", 0) for front in services)
+    assert first == second != other
+
+
 async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) -> None:
     reports: list[tuple[str, int]] = []
     listeners = Listeners(

@@ -4,6 +4,7 @@ import asyncio
 import random
 import socket
 from collections.abc import AsyncIterator
+from contextlib import closing
 
 import pytest
 
@@ -13,22 +14,24 @@ from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
 from pybernetes.services.proxy.relay import datagrams
 from pybernetes.services.proxy.relay.datagrams import Datagrams
 from pybernetes.services.proxy.relay.sockets import datagram_socket
+from pybernetes.testing.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.quick
 
 TIMEOUT_S = 30.0
 
 
-def bound() -> socket.socket:
-    return datagram_socket("127.0.0.1", 0, receive_bytes=1 << 16)
+def bound(port: int = 0) -> socket.socket:
+    return datagram_socket("127.0.0.1", port, receive_bytes=1 << 16)
 
 
 class Echo:
     """A UDP backend that echoes each datagram, prefixed with its name."""
 
-    def __init__(self, name: bytes) -> None:
+    def __init__(self, name: bytes, port: int = 0) -> None:
         self.name = name
-        self.sock = bound()
+        self.sock = bound(port)
         self.clients = set[tuple[str, int]]()
         self.backend = Backend(*self.sock.getsockname())
         asyncio.get_running_loop().add_reader(self.sock, self._reply)
@@ -117,3 +120,16 @@ async def test_udp_client_fails_over_after_its_backend_refuses_a_datagram(
                     each.sendto(b"1", world.front)
                     await asyncio.wait((response,), timeout=0.01)
             assert await response == b"one 1"
+
+
+async def test_a_strict_flow_works_again_once_its_backend_listens(world: World) -> None:
+    late = Backend("127.0.0.1", free_port())
+    failures = []
+    world.relay.report_failure = failures.append
+    world.balancer.is_strict = True
+    world.balancer.swap(Route("shop/dns", "", Front(*world.front, UDP), (late,)))
+    with bound() as client:
+        client.sendto(b"1", world.front)
+        await eventually(lambda: failures)
+        with closing(Echo(b"late ", late.port)):
+            assert await world.exchange(client, b"2") == b"late 2"

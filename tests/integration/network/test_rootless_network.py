@@ -182,6 +182,16 @@ def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless)
     assert get(f"{node}:{rootless.host_port}") == "a"
 
 
+def test_a_pod_reaches_a_udp_node_port(rootless: Rootless) -> None:
+    node_port = rootless.pyb.get("service", "web")["spec"]["ports"][1]["nodePort"]
+    program = (
+        "import socket; udp = socket.socket(type=socket.SOCK_DGRAM);"
+        f"udp.connect(({rootless.spec.node_ip(1)!r}, {node_port}));"
+        "udp.send(b'echo'); print(udp.recv(99).decode())"
+    )
+    assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "echo\n"
+
+
 def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
     (balancer,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
     assert get(f"{balancer['ip']}:64080") in ("a", "b")

@@ -69,6 +69,13 @@ def test_internal_traffic_policy_local_uses_the_clients_node() -> None:
     assert reached(table, BALANCER, POD_3) == [[A, B, FAR]]
 
 
+def test_a_route_tells_whether_only_its_traffic_policy_leaves_it_without_backends() -> None:
+    local = service(internalTrafficPolicy="Local")
+    cases = [(endpoint(FAR, "remote"),), (), ENDPOINTS]
+    routes = [compiled(local, endpoints=endpoints).routes[WEB] for endpoints in cases]
+    assert [route.has_only_remote_endpoints for route in routes] == [True, False, False]
+
+
 def test_external_traffic_policy_local_applies_to_clients_outside_the_cluster() -> None:
     table = compiled(balanced(**LOCAL))
     everybody = [A, B, FAR]
