@@ -10,7 +10,8 @@ from tests.support.traffic_differential.histories import THEMES
 
 pytestmark = [pytest.mark.needs(*compare.REQUIREMENTS), pytest.mark.timeout(600)]
 
-ONE_POD_REFUSES = 0
+ONE_POD_REFUSES = 50
+"""A seed whose first fault is that one of three ready backends does not listen."""
 
 
 def reports_on(seeds, kind):

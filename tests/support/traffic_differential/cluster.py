@@ -4,10 +4,11 @@ import itertools
 import os
 from collections import deque
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.machines.kubernetes_machine import NODE
+from tests.support.machines.machine import Machine
 from tests.support.machines.router import Router
 from tests.support.machines.sides import Ours, Reference, Side
 from tests.support.waiting import eventually
@@ -15,7 +16,7 @@ from tests.support.waiting import eventually
 from . import api, steps
 from .barrier import Barrier
 from .manifests import Identity
-from .network import Network
+from .network import Network, lift_icmp_limit
 from .pods import Pods
 
 OUTSIDE_IPS = {steps.SILENT: "203.0.113.1", steps.UNREACHABLE: "203.0.113.2"}
@@ -72,6 +73,14 @@ class Cluster:
     is_rootless: bool
 
 
+def _lift_icmp_limits(machine: Machine) -> None:
+    """Visit every network namespace, as a rootless cluster has one more between its pods."""
+    for pid in machine.pids():
+        may_have_exited = suppress(FileNotFoundError, ProcessLookupError)
+        with may_have_exited, machine.path(f"/proc/{pid}/ns/net").open("rb") as namespace:
+            lift_icmp_limit(namespace.fileno())
+
+
 @asynccontextmanager
 async def connect(side: Side) -> AsyncIterator[Cluster]:
     """The thread must be in the network of the side's machine."""
@@ -81,6 +90,7 @@ async def connect(side: Side) -> AsyncIterator[Cluster]:
         stack.callback(pods.close)
         barrier_pod = await pods.borrow()
         stack.push_async_callback(pods.give_back, barrier_pod)
+        _lift_icmp_limits(side.machine)
         node_network = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         stack.callback(os.close, node_network)
         node = await client.request("GET", f"/api/v1/nodes/{NODE}")

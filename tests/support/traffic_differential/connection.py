@@ -34,6 +34,8 @@ POLL_S = 0.1
 class Connection:
     def __init__(self, client: socket.socket, server: socket.socket) -> None:
         self._sockets = {End.CLIENT: client, End.SERVER: server}
+        for sock in self._sockets.values():  # or a reset could overtake data that awaits an ACK
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sent_bytes = dict.fromkeys(End, 0)
         self._received_bytes = dict.fromkeys(End, 0)
 
@@ -122,7 +124,7 @@ async def _await_failure(sock: socket.socket, timeout_s: float) -> Observation:
     errors.register(sock, select.POLLERR)
     while not errors.poll(0):
         if time.monotonic() - started_s > timeout_s:
-            return once("stays open")
+            return once(outcomes.STAYS_OPEN)
         await asyncio.sleep(POLL_S)
     error = OSError(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), "")
     return Observation({outcomes.of_error(error): 1}, elapsed_s=time.monotonic() - started_s)

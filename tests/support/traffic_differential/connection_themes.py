@@ -149,9 +149,8 @@ def timeouts(script: Script) -> None:
     due_s = script.rng.randint(4, 10)
     script.add(SetUserTimeout(end, due_s))
     if cause == "unacknowledged":
-        script.add(
-            ACKNOWLEDGEMENT, Vanish(absent), Wait(script.rng.choice([0, 0, 1, 6])), Send(end)
-        )
+        script.add(ACKNOWLEDGEMENT, Vanish(absent), Wait(script.rng.choice([0, 0, 1, 6])))
+        script.add(Send(end, script.rng.choice(SIZES_BYTES)))
     else:
         script.add(Fill(end))
     script.add(AwaitFailure(end, due_s + LATENESS_S))

@@ -3,27 +3,51 @@
 A rule names the outcomes of both sides, so a third outcome in the same situation still differs.
 """
 
+from collections import Counter
 from collections.abc import Callable
 
 from pybernetes.primitives.dataclass import dataclass
 
 from .connection_themes import SERVER
-from .outcomes import NO_CONNECTION, NO_RESPONSE, REFUSED, Observation, answered_by
+from .judge import disagreement
+from .outcomes import (
+    NO_CONNECTION,
+    NO_RESPONSE,
+    REFUSED,
+    RESET,
+    STAYS_OPEN,
+    TIMED_OUT,
+    UNREACHABLE,
+    Observation,
+    answered_by,
+)
 from .steps import (
     NODE,
     Ask,
+    AwaitFailure,
     Change,
     DeleteService,
     Front,
     History,
+    Open,
     Protocol,
     Resolve,
     Sample,
+    Send,
     Service,
     SetReady,
     SetSelected,
     Step,
+    Wait,
 )
+
+SEGMENT_BYTES = 1400
+SILENCE_NOTICED_S = 3.0
+WITHOUT_WIRE = {
+    Protocol.TCP: {REFUSED: RESET, UNREACHABLE: RESET, NO_CONNECTION: NO_RESPONSE},
+    Protocol.UDP: {REFUSED: NO_RESPONSE},
+}
+"""What a client sees instead, if the proxy cannot hold its SYN or send it an ICMP error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +71,12 @@ class Difference:
     @property
     def service(self) -> Service:
         return [step for step in self.earlier_steps if isinstance(step, Service)][-1]
+
+    @property
+    def client(self) -> str:
+        """The step's own client, or that of the open connection."""
+        openings = [step for step in self.earlier_steps if isinstance(step, Open)]
+        return getattr(self.step, "client", "") or (openings[-1].client if openings else "")
 
     @property
     def is_service_deleted(self) -> bool:
@@ -103,11 +133,42 @@ def _dangling_external_name(difference: Difference) -> bool:
     return is_alias and difference.is_between(ours="NXDOMAIN [CNAME]", reference="NOERROR []")
 
 
+def _silent_peers(difference: Difference) -> bool:
+    match difference.history.steps[difference.index - 2 : difference.index + 1]:
+        case (Wait(duration_s=silent_s), Send(size_bytes=size_bytes), AwaitFailure()):
+            is_acknowledged = silent_s < SILENCE_NOTICED_S and size_bytes > SEGMENT_BYTES
+            return is_acknowledged and difference.is_between(ours=STAYS_OPEN, reference=TIMED_OUT)
+    return False
+
+
+def _rootless_external_ips(difference: Difference) -> bool:
+    is_external_ip = getattr(difference.step, "front", None) is Front.EXTERNAL_IP
+    is_lost = difference.ours.counts.keys() == {difference.silence}
+    return difference.is_rootless and is_external_ip and is_lost
+
+
+def _rootless_host_clients(difference: Difference) -> bool:
+    if not difference.is_rootless or difference.client != NODE:
+        return False
+    if difference.is_between(ours=STAYS_OPEN, reference=TIMED_OUT):
+        return True
+    if difference.is_between(ours=RESET, reference=NO_CONNECTION):  # it may reach no endpoint
+        return True
+    substitutes = WITHOUT_WIRE[difference.history.protocol]
+    expected: Counter[str] = Counter()
+    for outcome, count in difference.reference.counts.items():
+        expected[substitutes.get(outcome, outcome)] += count
+    return not disagreement(difference.ours, Observation(expected, difference.reference.elapsed_s))
+
+
 ROWS: dict[str, Callable[[Difference], bool]] = {
     "Unknown addresses": _unknown_address,
     "Refusals on the node": _refusals_on_the_node,
     "Stale UDP flows": _stale_udp_flows,
     "Dangling ExternalName": _dangling_external_name,
+    "Silent peers": _silent_peers,
+    "Rootless external IPs": _rootless_external_ips,
+    "Rootless host clients": _rootless_host_clients,
 }
 
 

@@ -29,9 +29,7 @@ class Network:
         self.descriptor = descriptor
         self.has_vanished = False
         self._client_ports = itertools.cycle(CLIENT_PORTS)
-        # The kernel's rate limit on ICMP errors would turn most refusals of a sample into silence.
-        with entered(descriptor, "net"):
-            Path("/proc/sys/net/ipv4/icmp_ratemask").write_text("0")
+        lift_icmp_limit(descriptor)
 
     def bound_socket(self, protocol: Protocol, port: int) -> socket.socket:
         """Return a non-blocking socket at this port of all addresses."""
@@ -70,6 +68,12 @@ class Network:
 
     async def _run_nft(self, commands: str) -> None:
         await asyncio.to_thread(run_in, self.descriptor, "pod", "nft", "-f", "-", stdin=commands)
+
+
+def lift_icmp_limit(namespace: int) -> None:
+    """The kernel's rate limit on ICMP errors would turn most refusals of a sample into silence."""
+    with entered(namespace, "net"):
+        Path("/proc/sys/net/ipv4/icmp_ratemask").write_text("0")
 
 
 def abort(sock: socket.socket) -> None:

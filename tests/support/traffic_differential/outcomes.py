@@ -14,6 +14,7 @@ TIMED_OUT = "timed out"
 NO_CONNECTION = "connect hangs"
 NO_RESPONSE = "no response"
 EOF = "EOF"
+STAYS_OPEN = "stays open"
 ERRORS = {
     errno.ECONNREFUSED: REFUSED,
     errno.ECONNRESET: RESET,

@@ -44,7 +44,7 @@ from .steps import (
 
 FIRST_REQUESTS = 60
 """If these all end alike, a sample is over. They miss one of four endpoints once in 30 million."""
-SAMPLE_REQUESTS = 240
+SAMPLE_REQUESTS = 480
 REQUEST_GAP_S = 0.002
 """A burst of datagrams would overflow a socket's buffer."""
 OPEN_ATTEMPTS = 40

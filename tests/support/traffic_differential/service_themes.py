@@ -40,7 +40,7 @@ def balancing(script: Script) -> None:
     script.create_service()
     if script.chance(0.5):
         script.sample()  # a proxy must not trust a pod because it has worked before
-    broken = script.rng.sample(script.backends, min(2, len(script.backends)))
+    broken = script.rng.sample(script.backends, min(3, len(script.backends)))
     repairs = []
     for pod in broken:
         repairs.append(_break(script, pod))
@@ -51,11 +51,10 @@ def balancing(script: Script) -> None:
 
 def _break(script: Script, pod: str) -> Behave | Reappear:
     """Give a pod a fault; return the step that repairs it."""
-    if script.chance(0.25):
+    if script.chance(0.2):
         script.add(Vanish(pod))
         return Reappear(pod)
-    fault = Behavior.REFUSES if script.chance(0.3) else script.rng.choice(FAULTS[script.protocol])
-    script.add(Behave(pod, fault))
+    script.add(Behave(pod, script.rng.choice(FAULTS[script.protocol])))
     return Behave(pod, Behavior.ANSWERS)
 
 
@@ -193,6 +192,8 @@ def affinity(script: Script) -> None:
     front = script.any_front(client)
     sample = Sample(client, front)
     script.add(Pin(client, front, script.backends), sample)
+    if client == CLIENT:  # the node's source address depends on the front
+        script.add(*(Sample(client, other) for other in script.fronts(client) if other != front))
     if script.chance(0.6):
         repair = _break(script, "a")
         script.add(sample, repair, sample)

@@ -8,7 +8,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .judge import disagreement
 from .known import Difference, listed_row
 from .outcomes import Transcript
-from .steps import History
+from .steps import History, Open
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ def verdict_on(
 ) -> Verdict:
     """A history that differs is printed with each step's observations."""
     errors = {"ours": ours.error, "the reference": reference.error}
-    differs = any(errors.values())
+    differs = False
     rows = []
     lines = []
     played = zip(history.steps, ours.observations, reference.observations, strict=False)
@@ -33,11 +33,14 @@ def verdict_on(
         if row := listed_row(Difference(history, index, own, theirs, is_rootless)):
             rows.append(row)
             lines.append(f'  listed as "{row}", ours: {own}')
+            if isinstance(step, Open):  # the later steps need its connection
+                del errors["ours"]
+                break
         else:
             differs = True
             lines.append(f"  other {what}, ours: {own}")
     lines += [f"  {side} cannot go on: {error}" for side, error in errors.items() if error]
-    if differs:
+    if differs or any(errors.values()):
         heading = f"DIFFERS, with {history.protocol} and the backends {', '.join(history.backends)}"
         return Verdict(differs=True, text="\n".join([heading, *lines]))
     listed = ", ".join(f'"{row}"' for row in sorted(set(rows)))
