@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from tests.support.machines import sides
 from tests.support.machines.sides import Ours, Reference, Side
@@ -98,7 +99,8 @@ def run(
 
 def _result(transcript: "Future[Transcript]", running: "Future[None]") -> Transcript:
     """Wait for a transcript. Raises the error of a performance that has ended without it."""
-    wait([transcript, running], return_when=FIRST_COMPLETED)
+    either: list[Future[Any]] = [transcript, running]
+    wait(either, return_when=FIRST_COMPLETED)
     if not transcript.done():
         running.result()
     return transcript.result()

@@ -161,7 +161,7 @@ def _open(script: Script, client: str) -> None:
 
 
 def _any_end(script: Script) -> End:
-    return script.rng.choice([*End])
+    return script.rng.choice([End.CLIENT, End.SERVER])
 
 
 def _exchange(script: Script) -> None:

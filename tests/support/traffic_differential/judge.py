@@ -9,7 +9,7 @@ from math import comb
 from .outcomes import Observation
 
 SIGNIFICANCE = 1e-6
-"""The chance that equal rates are called different. 200 seeds compare about 1,000 rates."""
+"""The chance that equal rates are called different. 200 seeds compare about 500 rates."""
 TIME_TOLERANCE_S = 5.0
 
 

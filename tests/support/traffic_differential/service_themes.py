@@ -24,7 +24,7 @@ from .steps import (
     Vanish,
 )
 
-FAULTS = {
+FAULTS: dict[Protocol, list[Behavior]] = {
     Protocol.TCP: [behavior for behavior in Behavior if behavior is not Behavior.ANSWERS],
     Protocol.UDP: [Behavior.REFUSES, Behavior.STALLS],
 }

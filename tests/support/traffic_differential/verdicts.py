@@ -49,7 +49,7 @@ def verdict_on(
 
 def format_step(step: Any) -> str:
     """Return a step, or a part of one, without the fields that have their defaults."""
-    arguments = []
+    arguments: list[str] = []
     for field in fields(step):
         value = getattr(step, field.name)
         if field.name == "endpoints":
