@@ -67,7 +67,7 @@ class Application:
                     lambda: self.objects("ResourceQuota")[0].get("status", {}).get("used")
                 )
 
-    def remove(self) -> None:
+    def close(self) -> None:
         """Delete what runs, but keep the events."""
         for kind in ("Deployment", "StatefulSet", "Job", "Pod"):
             self._session.request("DELETE", f"{self._path(kind)}?propagationPolicy=Background")

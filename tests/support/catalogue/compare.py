@@ -104,15 +104,14 @@ class _Player:
             app = Application(session, namespace, self._variables, is_fixed=is_fixed)
             try:
                 app.create_namespace()
-                with self._deploying:
-                    app.create(entry.manifests)
-                entry.check(app)
+                with closing(app):
+                    with self._deploying:
+                        app.create(entry.manifests)
+                    entry.check(app)
             except Failure as failure:
                 return Outcome(failure=str(failure))
             except Exception:  # reported as the verdict `error`
                 return Outcome(error=traceback.format_exc())
-            finally:
-                app.remove()
         return Outcome()
 
     def _read_events(self) -> dict[str, list[str]]:

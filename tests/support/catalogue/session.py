@@ -1,6 +1,6 @@
 """An administrator's connection to the API server of one side."""
 
-from http.client import HTTPSConnection
+from http.client import HTTPException, HTTPSConnection
 from typing import Any
 
 import orjson
@@ -31,10 +31,15 @@ class Session:
         """Return the response's JSON. A PATCH is a strategic merge. Raises ApiError."""
         media_type = "strategic-merge-patch+json" if method == "PATCH" else "json"
         headers = {"Content-Type": f"application/{media_type}"}
-        with self._machine.network():  # the request connects, if it has to
-            self._connection.request(method, path, body and orjson.dumps(body), headers)
-        with self._connection.getresponse() as response:
-            content = response.read()
+        try:
+            with self._machine.network():  # the request connects, if it has to
+                self._connection.request(method, path, body and orjson.dumps(body), headers)
+            with self._connection.getresponse() as response:
+                content = response.read()
+        except (OSError, HTTPException) as error:
+            self._connection.close()  # so that the next request gets a new one
+            error.add_note(f"in {method} {path}")
+            raise
         if response.status >= 400:
             raise ApiError(response.status, f"{method} {path}: {content.decode()}")
         return orjson.loads(content)
