@@ -251,9 +251,9 @@ class Application:
         self.wait_until(have_all_responded)
 
     @contextmanager
-    def expect_no_failed_request(self, service: str) -> Iterator[None]:
+    def expect_no_failed_request(self, service: str, interval_s: float = 0.2) -> Iterator[None]:
         """Send a steady stream of requests during the block."""
-        self._ask_client("start", service)
+        self._ask_client("start", service, f"/{interval_s}")
         try:
             yield
         finally:
@@ -262,7 +262,6 @@ class Application:
         if failures:
             causes = ", ".join(outcome.removeprefix(FAILED) for outcome in failures)
             raise Failure(f"{failures.total()} of {len(outcomes)} requests failed: {causes}")
-        assert outcomes, "no request was sent"
 
     def _ask_client(self, verb: str, service: str, path: str = "") -> Any:
         address = self.get("Service", service)["spec"]["clusterIP"]

@@ -1,7 +1,6 @@
 """Plays the catalogue on Kubernetes and on our clusters, all at the same time."""
 
 import json
-import threading
 import time
 import traceback
 from collections.abc import Callable, Sequence
@@ -23,8 +22,8 @@ from .verdicts import DEFAULT, KUBERNETES, ROOTLESS, Outcome, Result, format_tab
 
 REQUIREMENTS = ("root", "kubelet", "coredns", "busybox", "setpriv", "newuidmap", "user-namespaces")
 ENTRIES = [entry for entries in TOPICS.values() for entry in entries]
-APPLICATIONS_MAX = 20
-"""How many run on one cluster at a time. They mostly wait, but their pods must fit on its node."""
+APPLICATIONS_MAX = 14
+"""How many run on one cluster at a time. With more, starting pods starve its control plane."""
 EVENT_DELAY_S = 10
 """How long a cluster may take to record an event."""
 UNUSED_HOST_NUMBER = 250
@@ -34,7 +33,7 @@ metadata: {name: client}
 spec:
   containers:
     - command: [client]
-      resources: {requests: {cpu: 200m}}
+      resources: {requests: {cpu: 100m}}
       readinessProbe: {httpGet: {port: 8080}, periodSeconds: 2, timeoutSeconds: 30}
 """
 
@@ -58,8 +57,6 @@ class _Player:
         self._cluster = cluster
         self._side = side
         self._variables = {"DISK": str(side.machine.data_dir.parent)}
-        self._deploying = threading.Lock()
-        """Spreads the starts. A busy kube-apiserver times out on a burst of new Services."""
 
     def play(self, entries: Sequence[Entry]) -> list[Result]:
         notes = self._side.pybernetes("up") if isinstance(self._side, Ours) else ""
@@ -105,8 +102,7 @@ class _Player:
             try:
                 app.create_namespace()
                 with closing(app):
-                    with self._deploying:
-                        app.create(entry.manifests)
+                    app.create(entry.manifests)
                     entry.check(app)
             except Failure as failure:
                 return Outcome(failure=str(failure))

@@ -7,6 +7,7 @@ in its twin. These may be left out:
 - the labels and the selector, which are `app: NAME`
 - a Service's ports: 8080
 - a container's name and image: `main`, and `images.APP`, whose entrypoint is `programs/web.py`
+- a small CPU request, without which a container starves on a busy machine
 - a pod's grace period, which is short
 """
 
@@ -75,4 +76,5 @@ def _complete_pod(pod: Json, labels: dict[str, str]) -> None:
     for container in (*spec.get("initContainers", ()), *spec["containers"]):
         container.setdefault("name", "main")
         container.setdefault("image", APP)
+        container.setdefault("resources", {"requests": {"cpu": "20m"}})
         container.setdefault("terminationMessagePolicy", "FallbackToLogsOnError")

@@ -1,7 +1,5 @@
 """What happens when a pod is stopped."""
 
-import time
-
 from ..application import Application, Failure
 from ..entry import bug
 
@@ -31,9 +29,9 @@ def rollout_without_prestop_hook(app: Application) -> None:
     """The server exits on SIGTERM, before the Service has stopped sending requests to it."""
     app.wait_serving("web", replicas=2)
     for _ in range(ROLLOUTS):
-        with app.expect_no_failed_request("web"):
+        with app.expect_no_failed_request("web", interval_s=0.05):
             app.roll_out("web")
-            time.sleep(2)
+            app.wait_serving("web", replicas=2)
 
 
 @bug(

@@ -4,7 +4,7 @@
     /connect/HOST    one connection, without a request
     /begin/HOST      a request for /slow, in the background
     /finish/HOST     returns its outcome
-    /start/HOST      a steady stream of requests, from now on
+    /start/HOST/S    a stream of requests, one every S seconds
     /stop/HOST       ends the stream, and returns the outcomes of its requests
 
 An outcome is the response's body, or starts with `failed: `.
@@ -14,13 +14,15 @@ import json
 import socket
 import socketserver
 import threading
+import time
 from concurrent.futures import Future, ThreadPoolExecutor
 
 PORT = 8080
-TIMEOUT_S = 10
+TIMEOUT_S = 20
 SLOW_TIMEOUT_S = 60
-INTERVAL_S = 0.05
-THREADS_MAX = 200
+STREAM_REQUESTS_MIN = 40
+"""So many requests are all but certain to reach each of three endpoints."""
+THREADS_MAX = 1000
 
 pool = ThreadPoolExecutor(THREADS_MAX)
 
@@ -48,15 +50,17 @@ def connect(host: str) -> str:
 class Stream:
     """Sends requests at a fixed rate, however long each takes."""
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, interval_s: float) -> None:
         self._host = host
+        self._interval_s = interval_s
         self._stopped = threading.Event()
         self._requests: list[Future[str]] = []
         self._sender = pool.submit(self._send)
 
     def _send(self) -> None:
-        while not self._stopped.wait(INTERVAL_S):
+        while not self._stopped.is_set() or len(self._requests) < STREAM_REQUESTS_MIN:
             self._requests.append(pool.submit(get, self._host))
+            time.sleep(self._interval_s)
 
     def stop(self) -> list[str]:
         self._stopped.set()
@@ -78,8 +82,8 @@ def perform(words: list[str]) -> object:
             slow_requests[host] = pool.submit(get, host, "slow")
         case ["finish", host]:
             return slow_requests.pop(host).result()
-        case ["start", host]:
-            streams[host] = Stream(host)
+        case ["start", host, interval_s]:
+            streams[host] = Stream(host, float(interval_s))
         case ["stop", host]:
             return streams.pop(host).stop()
     return None
