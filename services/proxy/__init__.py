@@ -41,6 +41,10 @@ whenever netlink reports a change.
 
 Several machines: each pair chooses a direct route or VXLAN, based on their Nodes (ADR 33).
 
+Faults of applications: the TCP relay answers a client as the backend does, through raw sockets
+(ADR 49). A default proxy still retries and avoids failing backends, and a strict one behaves like
+kube-proxy. Both report such failures as Events (`sync/failure_events.py`).
+
 Upgrades: in a *handover*, the old proxy passes its listening sockets to the new one, and then
 finishes its open connections (`relay/handover.py`).
 """

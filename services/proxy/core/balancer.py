@@ -75,6 +75,8 @@ class Balancer:
         self.is_strict = is_strict
         self.served_count = 0
         """The connections and flows that backends have accepted."""
+        self._last_served: dict[Backend, int] = {}
+        """The value of `served_count` when each backend last accepted."""
         self._load = load
         self._outliers = outliers
         self._rng = rng
@@ -87,6 +89,8 @@ class Balancer:
         Clients keep their backends if the new route has session affinity too.
         """
         self.route = route
+        for backend in self._last_served.keys() - route.backends:
+            del self._last_served[backend]
         self.masquerades = self.is_strict and route.is_masqueraded
         """Whether backends see the node's address instead of the client's."""
         if not route.affinity_s:
@@ -125,9 +129,14 @@ class Balancer:
     def record_served(self, client_ip: str, backend: Backend) -> None:
         """Record that a backend has accepted a client."""
         self.served_count += 1
+        self._last_served[backend] = self.served_count
         affinity = self._affinities.get(client_ip)
         if affinity is not None and affinity.backend == backend:
             affinity.has_served = True
+
+    def has_served_since(self, backend: Backend, served_count: int) -> bool:
+        """Return whether a backend has accepted a client since `served_count` had that value."""
+        return self._last_served.get(backend, 0) > served_count
 
     def has_alternative(self, client_ip: str, now_s: float, tried: Collection[Backend]) -> bool:
         """Return whether `pick` would return a backend that is not ejected. Changes nothing."""

@@ -1,14 +1,14 @@
 """Counts the connections that a Service's endpoints fail, and words the events about them."""
 
 import errno
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pybernetes.api.discovery_v1 import Endpoint, EndpointSlice
 from pybernetes.primitives.dataclass import dataclass
 
 from .endpoints import is_ready
-from .table import Backend, Route
+from .table import TCP, Backend, Route
 
 TALLIES_MAX: Final = 1_024
 """The most failing endpoints that are counted; one more drops the oldest."""
@@ -27,8 +27,31 @@ class Failure(NamedTuple):
     error_number: int
     """0 if the backend was not tried, because it has failed before."""
     is_hidden: bool
-    """Whether the client has not noticed, because another backend has served it."""
+    """Whether another backend takes over. A UDP client still loses the refused datagram."""
     connection_count: int = 1
+
+
+class Report(NamedTuple):
+    """The content of an event."""
+
+    total: Failure
+    cause: str
+    """Sentences with the cause and a fix. `forgiven.blamed_backend` reads their first words."""
+
+    @property
+    def message(self) -> str:
+        """The event's message."""
+        route = self.total.route
+        count = self.total.connection_count
+        noun = "connection" if route.front.protocol == TCP else "UDP flow"
+        subject = f"1 {noun}" if count == 1 else f"{count} {noun}s"
+        _, _, service_name = route.service.partition("/")
+        outcome = "would have failed on Kubernetes" if self.total.is_hidden else "failed"
+        return f"{subject} to Service {service_name} {outcome}: {self.cause}"
+
+
+SlicesOf = Callable[[Route], Sequence[EndpointSlice]]
+"""Returns the current EndpointSlices of a route's Service."""
 
 
 @dataclass(slots=True)
@@ -38,6 +61,8 @@ class Tally:
     failure: Failure
     """The latest one that has an error."""
     due_s: float
+    cause: str = ""
+    """Found at the first report, and kept: the pod's later fate would suggest another."""
     count: int = 0
     reported_count: int = 0
     delay_s: float = SECOND_DELAY_S
@@ -75,20 +100,23 @@ class Tallies:
             if not tally.reported_count:
                 yield tally.failure.route.service
 
-    def take_due(self, now_s: float) -> list[Failure]:
-        """Return the totals to report now, and forget the endpoints that have stopped failing."""
-        totals = []
+    def take_due(self, now_s: float, slices_of: SlicesOf) -> list[Report]:
+        """Return what to report now, and forget the endpoints that have stopped failing."""
+        reports = []
         for key, tally in list(self._tallies.items()):
             if now_s < tally.due_s:
                 continue
             if tally.count == tally.reported_count:
                 del self._tallies[key]
                 continue
-            totals.append(tally.failure._replace(connection_count=tally.count))
+            tally.cause = tally.cause or _cause(tally.failure, slices_of(tally.failure.route))
+            reports.append(
+                Report(tally.failure._replace(connection_count=tally.count), tally.cause)
+            )
             tally.reported_count = tally.count
             tally.due_s = now_s + tally.delay_s
             tally.delay_s = min(2 * tally.delay_s, DELAY_MAX_S)
-        return totals
+        return reports
 
 
 def find_endpoint(slices: Iterable[EndpointSlice], backend: Backend) -> Endpoint | None:
@@ -102,18 +130,7 @@ def is_leaving(endpoint: Endpoint | None) -> bool:
     return endpoint is None or bool(endpoint.conditions.terminating)
 
 
-def format_message(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
-    """Return the message of an event: what has failed, the cause, and a fix."""
-    route = failure.route
-    noun = "connection" if route.front.protocol == "TCP" else "UDP flow"
-    count = failure.connection_count
-    subject = f"1 {noun}" if count == 1 else f"{count} {noun}s"
-    _, _, service_name = route.service.partition("/")
-    outcome = "would have failed on Kubernetes" if failure.is_hidden else "failed"
-    return f"{subject} to Service {service_name} {outcome}: {_cause(failure, current_slices)}"
-
-
-def _cause(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
+def _cause(failure: Failure, current_slices: Sequence[EndpointSlice]) -> str:
     address, port = failure.backend
     is_refused = failure.error_number == errno.ECONNREFUSED
     symptom = f"refuses port {port}" if is_refused else f"does not answer on port {port}"
@@ -122,6 +139,11 @@ def _cause(failure: Failure, current_slices: Iterable[EndpointSlice]) -> str:
         return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
     endpoint = find_endpoint(current_slices, failure.backend)
     if endpoint is None or is_leaving(endpoint):
+        others = (other for each in current_slices for other in each.endpoints)
+        if not any(is_ready(other.conditions) for other in others):
+            return (
+                f"pod {pod} was deleted while no other pod was Ready. Keep another replica Ready."
+            )
         return (
             f"pod {pod} stopped serving port {port} as soon as it was deleted, before the proxy"
             " could know. Add a preStop hook that sleeps for a few seconds."

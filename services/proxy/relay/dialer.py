@@ -50,7 +50,7 @@ EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS,
 _LOCAL_ERRNOS: Final = EXHAUSTION_ERRNOS | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
 """Connect errors that are this host's fault, and so do not count against the backend."""
 
-log = get_logger("engine")
+log = get_logger("dialer")
 
 
 class Owner(Protocol):
@@ -117,6 +117,7 @@ class Dialer:
         side.dial = dial
         dial.backend_side = side
         dial.started_s = now_s
+        dial.served_count = dial.balancer.served_count
         self._streams.add(side)
         self._load.opened(backend)
         error_number = sock.connect_ex(backend)
@@ -133,9 +134,9 @@ class Dialer:
         backend = dial.tried[-1]
         dial.is_connected = True
         dial.balancer.record_served(dial.client_ip, backend)
-        if dial.syn is not None:
-            dial.started_s = self._loop.time()
-        if not self._outliers and not dial.first_error:
+        if dial.client is None:
+            dial.connected_s = self._loop.time()
+        if not self._outliers and not dial.first_error:  # the usual case: nothing is failing
             return
         self._outliers.record_success(backend)
         if dial.first_error:
@@ -153,7 +154,7 @@ class Dialer:
         # remove them from the outliers.
         if error_number not in _LOCAL_ERRNOS and dial.balancer.route.service:
             self._outliers.record_failure(backend, self._loop.time())
-            if len(dial.tried) == 1:
+            if len(dial.tried) == 1 and not _is_merely_busy(dial, error_number):
                 dial.first_error = error_number
         log.debug(
             "backend refused",
@@ -202,7 +203,7 @@ class Dialer:
         """End an attempt that has waited too long for its backend or its client."""
         waited_s = now_s - dial.started_s
         if dial.is_connected:
-            if waited_s >= HANDSHAKE_TIMEOUT_S:  # the client has given up, or never existed
+            if now_s - dial.connected_s >= HANDSHAKE_TIMEOUT_S:  # the client is gone, or forged
                 self.cancel(dial)
                 self._owner.on_dial_failed(dial, errno.ETIMEDOUT)
         elif dial.balancer.has_alternative(
@@ -212,5 +213,14 @@ class Dialer:
             self.on_connect_failed(dial, errno.ETIMEDOUT)
         elif dial.client is not None and waited_s >= CONNECT_TIMEOUT_MAX_S:
             self.on_connect_failed(dial, errno.ETIMEDOUT)
-        elif waited_s >= REPORT_SILENCE_S:
+        elif waited_s >= REPORT_SILENCE_S and not _is_merely_busy(dial, errno.ETIMEDOUT):
             self._report(dial, dial.tried[0], dial.first_error or errno.ETIMEDOUT, is_hidden=False)
+
+
+def _is_merely_busy(dial: Dial, error_number: int) -> bool:
+    """Return whether a backend that has ignored a SYN has accepted others since.
+
+    Its backlog was full for a moment. On Kubernetes, that delays a connection, but fails none.
+    """
+    has_served = dial.balancer.has_served_since(dial.tried[-1], dial.served_count)
+    return error_number == errno.ETIMEDOUT and has_served

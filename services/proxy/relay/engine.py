@@ -102,9 +102,10 @@ class Engine:
     def listen(self, place: Place) -> socket.socket:
         """Return a listening socket for `open`, which needs the same place. Raises OSError."""
         handshakes = self._handshakes
-        if handshakes is None or handshakes.is_paused or not self.network.is_wire_at(place):
-            return self.network.listen(place)
-        return self.network.listen(place, prepare=syn_filters.drop_new_syns)
+        holds_syns = handshakes is not None and not handshakes.are_listeners_shared
+        if holds_syns and self.network.is_wire_at(place):
+            return self.network.listen(place, prepare=syn_filters.drop_new_syns)
+        return self.network.listen(place)
 
     def open(self, sock: socket.socket, balancer: Balancer, place: Place | None = None) -> None:
         """Take ownership of a non-blocking listening socket and accept its connections."""
@@ -134,7 +135,8 @@ class Engine:
     def share_listeners(self, are_shared: bool) -> None:
         """Say whether another proxy accepts from the same listening sockets, as in a handover."""
         if self._handshakes is not None:
-            self._handshakes.set_paused(are_shared)
+            self._handshakes.share_listeners(are_shared)
+            self._streams.close_sockets()
 
     async def drain(self) -> None:
         """Stop listening everywhere and return once the last connection has ended."""

@@ -10,14 +10,14 @@ The kernel would complete the handshake as soon as the SYN reaches a listener. S
    Otherwise the client gets what the backend has answered: a reset, an ICMP error, or nothing.
 
 Holding costs CPU time. So on a default cluster, a listener is *exempt* while backends accept more
-than BUSY_COUNT of its connections per second, and until one connection fails. A client that is
-accepted without a held SYN sees a failed dial as a reset.
+than BUSY_COUNT of its connections per second, and until a dial fails. A client that is accepted
+without a held SYN sees a failed dial as a reset.
 """
 
 import asyncio
 import errno
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from . import packets, syn_filters
@@ -47,8 +47,8 @@ class Handshakes:
     """The held SYNs, and the listeners that hold them."""
 
     def __init__(self, wire: Wire, dialer: Dialer, call_later: CallLater) -> None:
-        self.is_paused = False
-        """Whether no listener holds SYNs; see `set_paused`."""
+        self.are_listeners_shared = False
+        """Whether another proxy accepts from them too; see `share_listeners`."""
         self.fd = wire.copies.fileno()
         """The descriptor that is readable when `read_syns` has work."""
         self._wire = wire
@@ -62,7 +62,7 @@ class Handshakes:
         self._dials: dict[tuple[Listener, Address], Dial] = {}  # by client, the oldest first
 
     def add(self, listener: Listener) -> None:
-        """Handle the SYNs of a listener, which must drop them already unless `is_paused`."""
+        """Handle the SYNs of a listener, which must drop them already, unless it is shared."""
         assert listener.address is not None
         _, port = listener.address
         self._listeners[listener.address] = listener
@@ -74,6 +74,8 @@ class Handshakes:
         """Forget a listener that is about to close."""
         assert listener.address is not None
         self.read_syns()  # their clients would otherwise hear nothing until they resend them
+        for syn in self._cancel_dials([listener]):
+            self._wire.send(packets.refusal(syn), syn.client[0])
         _, port = listener.address
         del self._listeners[listener.address]
         self._listener_counts[port] -= 1
@@ -83,23 +85,24 @@ class Handshakes:
             del self._listener_counts[port]
             self._update_copies(is_for_one_port=True)
 
-    def set_paused(self, is_paused: bool) -> None:
-        """Stop or resume holding SYNs.
+    def share_listeners(self, are_shared: bool) -> None:
+        """Stop holding SYNs while another proxy accepts from the same listeners, or resume.
 
-        In a handover, two proxies accept from the same listeners. Neither holds SYNs then, because
-        the other one might accept the connection for which it has dialed.
+        The other proxy might accept the connection for which this one has dialed.
         """
-        self.is_paused = is_paused
+        self.are_listeners_shared = are_shared
         self._exempt.clear()
-        if is_paused:
+        if are_shared:
             for listener in self._listeners.values():
                 syn_filters.accept_all_syns(listener.sock)
             self._update_copies()
+            self.read_syns()
+            for syn in self._cancel_dials(self._listeners.values()):
+                self._wire.release(syn)
         else:
             self._update_copies()
             for listener in self._listeners.values():
                 syn_filters.drop_new_syns(listener.sock)
-        self.read_syns()
 
     # -- one connection
 
@@ -123,7 +126,8 @@ class Handshakes:
 
     def holds(self, listener: Listener) -> bool:
         """Return whether a listener's SYNs are held now."""
-        return listener.address is not None and listener.address not in self._exempt
+        is_exempt = self.are_listeners_shared or listener.address in self._exempt
+        return listener.address is not None and not is_exempt
 
     def on_connected(self, dial: Dial) -> None:
         """Let the client in, now that a backend has accepted."""
@@ -138,7 +142,7 @@ class Handshakes:
             self._start_exemption(listener)
 
     def on_failed(self, dial: Dial, error_number: int) -> None:
-        """Answer a held SYN as its backend has. Other errors look like a lost packet."""
+        """Answer a held SYN as its backend has."""
         dial.listener.accepted_count = 0
         if dial.client is not None:
             self._end_exemption(dial.listener)
@@ -146,12 +150,24 @@ class Handshakes:
         syn = dial.syn
         assert syn is not None
         del self._dials[dial.listener, syn.client]
-        # Differs: kube-proxy drops the SYN of a client that may reach no backend.
-        is_turned_away = error_number == NO_BACKEND and not dial.balancer.is_strict
-        if error_number == errno.ECONNREFUSED or is_turned_away:
-            self._wire.send(packets.refusal(syn), dial.client_ip)
-        elif (code := _ICMP_CODES.get(error_number)) is not None:
+        # Differs: unless the balancer is strict, a client that may reach no backend is refused.
+        is_dropped = error_number == NO_BACKEND and dial.balancer.is_strict
+        if (code := _ICMP_CODES.get(error_number)) is not None:
             self._wire.send(packets.syn_unreachable(syn, code), dial.client_ip)
+        elif error_number != errno.ETIMEDOUT and not is_dropped:
+            self._wire.send(packets.refusal(syn), dial.client_ip)
+
+    def _cancel_dials(self, listeners: Iterable[Listener]) -> list[Syn]:
+        """End the dials of these listeners, and return the SYNs that they have held."""
+        affected = set(listeners)
+        syns = []
+        for (listener, client), dial in list(self._dials.items()):
+            if listener in affected:
+                assert dial.syn is not None
+                del self._dials[listener, client]
+                self._dialer.cancel(dial)
+                syns.append(dial.syn)
+        return syns
 
     def _hold(self, listener: Listener, syn: Syn) -> None:
         balancer = listener.balancer_of(syn)
@@ -174,7 +190,7 @@ class Handshakes:
         address = listener.address
         if address is None or self._listeners.get(address) is not listener:
             return
-        if self.is_paused or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
+        if self.are_listeners_shared or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
             return
         self._exempt[address] = listener
         syn_filters.accept_all_syns(listener.sock)
@@ -210,7 +226,7 @@ class Handshakes:
 
     def _update_copies(self, *, is_for_one_port: bool = False) -> None:
         """Make the wire copy the SYNs that the listeners drop."""
-        ports = () if self.is_paused else self._listener_counts
+        ports = () if self.are_listeners_shared else self._listener_counts
         if is_for_one_port and len(ports) > syn_filters.PORTS_MAX + 1:
             return  # the SYNs to all ports are copied, before and after this change
         syn_filters.copy_new_syns(self._wire.copies, ports, self._exempt)

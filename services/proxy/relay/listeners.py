@@ -72,7 +72,7 @@ class Listeners:
         self._loop = asyncio.get_running_loop()
         self._engine = engine
         self._datagrams = Datagrams(load, outliers, engine.network)
-        self._datagrams.report_failure = engine.report_failure
+        self._datagrams.report_failure = lambda failure: engine.report_failure(failure)
         self._load = load
         self._outliers = outliers
         self._rng = rng

@@ -32,7 +32,7 @@ HOST_UNREACHABLE: Final = 1
 PORT_UNREACHABLE: Final = 3
 _DESTINATION_UNREACHABLE: Final = 3
 
-_IP_HEADER: Final = struct.Struct("!BxH4xBBH4s4s")
+_IP_HEADER: Final = struct.Struct("!BxH4xBB2x4s4s")
 _IP_VERSION_AND_LENGTH: Final = 0x45
 _TTL: Final = 64
 _TCP_HEADER: Final = struct.Struct("!HHIIBB6x")
@@ -139,7 +139,7 @@ def _unreachable(client_ip: str, server_ip: str, protocol: int, header: bytes, c
 def _ip_header(source: bytes, destination: bytes, protocol: int, payload_bytes: int) -> bytes:
     """Return an IP header without a checksum. The kernel adds that to a packet that it sends."""
     length = _IP_HEADER.size + payload_bytes
-    return _IP_HEADER.pack(_IP_VERSION_AND_LENGTH, length, _TTL, protocol, 0, source, destination)
+    return _IP_HEADER.pack(_IP_VERSION_AND_LENGTH, length, _TTL, protocol, source, destination)
 
 
 def _checksum(data: bytes) -> int:

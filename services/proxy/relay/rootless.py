@@ -40,8 +40,8 @@ TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
 """The egress relay's port on 127.0.0.1 in the bridge's namespace, where nothing else listens."""
 DNS_PORT: Final = 53
-_UNUSED_RNG: Final = random.Random()
-"""A balancer with one backend draws nothing."""
+_RNG: Final = random.Random()
+"""For the egress relay's balancers, each of which has one backend to choose from."""
 
 log = get_logger("rootless")
 
@@ -107,7 +107,7 @@ class BothNetworks(Network):
         dns = Backend(dns_address, config.dns_port) if config.dns_address else None
         try:
             place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)
-            balancer_of = partial(self._egress_balancer, listeners)
+            balancer_of = partial(self._egress_balancer, listeners, is_strict=config.strict)
             engine.open_transparent(engine.listen(place), balancer_of, place)
             self.nftables.commit(_dnat_table(self._rootless, dns))
             if config.strict:
@@ -123,7 +123,7 @@ class BothNetworks(Network):
             )
 
     def _egress_balancer(
-        self, listeners: Listeners, client: socket.socket | Syn
+        self, listeners: Listeners, client: socket.socket | Syn, *, is_strict: bool
     ) -> Balancer | None:
         """Return a balancer that leads to the address that a pod has connected to, before DNAT."""
         try:
@@ -137,7 +137,7 @@ class BothNetworks(Network):
             return None
         # Our own listener on the host, such as a NodePort's, could not hold the SYN. So skip it.
         own_balancer = listeners.balancer_of(Front(*address))
-        return own_balancer or Balancer(route, Load(), Outliers(), _UNUSED_RNG)
+        return own_balancer or Balancer(route, Load(), Outliers(), _RNG, is_strict=is_strict)
 
 
 def _is_pod(rootless: RootlessNetwork, address: str) -> bool:

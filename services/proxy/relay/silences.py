@@ -7,13 +7,14 @@ probes each side's remote end, and stops the other side from answering while the
        ^----------------------- any packet arrives ---------------------------'
 
 - A connection is probed every SWEEP_S, and right after data that is not acknowledged at once.
-- While a side is doubted and owed data, the other side is *muted*: nftables drops its packets.
-  That catches the delayed ACK of the data, so that the sender's TCP_USER_TIMEOUT can fire.
-- While a side is silent, the other side is also *deaf*: it drops what it receives.
+- While a side is silent, the other side is *muted*: nftables drops the packets that it sends. It
+  still receives, so the relay learns when that end closes.
+- A doubted side that is owed data mutes the other side too. That catches the delayed ACK of the
+  data, so that the sender's TCP_USER_TIMEOUT can fire.
 
 Nothing is closed, so the connection goes on if the silence ends before a timeout of its own ends.
 
-Differs: noticing takes up to about 2 s. Until then, keepalive probes are answered, and so is data
+Differs: noticing takes 1 to 3 s. Until then, keepalive probes are answered, and so is data
 of more than one segment, whose ACK the kernel does not delay.
 """
 
@@ -48,8 +49,9 @@ SILENCE_MAX_S: Final = 86_400.0
 """A connection is reset after so long a silence. kube-proxy's conntrack forgets it then too."""
 
 _IP_MINTTL: Final = 21
-_ESTABLISHED: Final = 1
 _TTL_MAX: Final = 255
+_ESTABLISHED: Final = 1
+_CLOSE_WAIT: Final = 8
 _TCP_INFO: Final = struct.Struct("=B23xI28xI80xI4xI")
 
 
@@ -92,7 +94,7 @@ class Silences:
     def check_soon(self) -> None:
         """Look at `Streams.awaited` and the doubted sides: now, or CHECK_MS after the last time."""
         if not self._is_check_scheduled:
-            self._check(is_first=True)
+            self._check(is_after_pause=True)
 
     def on_event(self, side: Side, *, is_error: bool) -> None:
         """Handle data, EOF or an error on a side that is doubted or silent."""
@@ -111,8 +113,11 @@ class Silences:
 
     # -- the two timers
 
-    def _check(self, *, is_first: bool = False) -> None:
-        """Review the doubted sides, and probe those that leave data unacknowledged."""
+    def _check(self, *, is_after_pause: bool = False) -> None:
+        """Review the doubted sides, and probe those that leave data unacknowledged.
+
+        Checks repeat while there is work. With `is_after_pause`, this is the first of a series.
+        """
         self._is_check_scheduled = bool(self._doubted or self._streams.awaited)
         if not self._is_check_scheduled:
             return
@@ -127,7 +132,7 @@ class Silences:
             if side.peer is None:
                 continue
             # Under load, most sides respond before the next check, and so need no system call.
-            if not (is_first or was_passed_over):
+            if not (is_after_pause or was_passed_over):
                 self._streams.awaited[side] = True
                 continue
             state = _state_of(side)
@@ -181,12 +186,15 @@ class Silences:
 
     def _probe_if_quiet(self, side: Side, now_s: float) -> None:
         state = _state_of(side)
-        if state.quiet_ms >= 1000 * REPEAT_S and not _is_deaf(side):
+        is_quiet = state.quiet_ms >= 1000 * REPEAT_S
+        # An end that has sent its FIN may be gone for good, but its data must still arrive.
+        has_finished = state.tcp_state == _CLOSE_WAIT
+        if is_quiet and not _is_muted(side) and not (has_finished and _has_undelivered_data(side)):
             self._probe_first(side, state, now_s)
 
     def _probe_after_data(self, side: Side, state: _State, now_s: float) -> None:
         """Acknowledge relayed data only if the side that it was written to is alive."""
-        if _is_deaf(side):
+        if _is_muted(side):
             return
         if side.doubt is None:
             self._probe_first(side, state, now_s)
@@ -195,8 +203,8 @@ class Silences:
             return
         side.doubt.is_owed_data = True
         # A distant end cannot answer before the ACK is due, and dropping that has a cost.
-        if state.round_trip_min_us < 1000 * CHECK_MS:
-            assert side.peer is not None
+        assert side.peer is not None
+        if side.peer.is_on_wire and state.round_trip_min_us < 1000 * CHECK_MS:
             _set_muted(side.peer, True)
 
     def _probe_first(self, side: Side, state: _State, now_s: float) -> None:
@@ -217,7 +225,7 @@ class Silences:
         """Trust a doubted side again, repeat its probe, or find it silent."""
         doubt = side.doubt
         assert doubt is not None
-        if side.peer is None or _is_deaf(side):
+        if side.peer is None or _is_muted(side):
             self._trust(side)
             return
         is_due = now_s >= doubt.since_s + doubt.probe_count * REPEAT_S
@@ -238,12 +246,13 @@ class Silences:
         self._send_probe(side, is_repeat=True)
         has_answered = _state_of(side).segment_count != doubt.segment_count
         # A reset counts as a segment too, but it causes an event, and `on_event` handles that.
-        if has_answered and _remote_ip(side):
+        has_recovered = has_answered and bool(_remote_ip(side))
+        if has_recovered:
             self._trust(side)
         elif now_s - doubt.since_s > SILENCE_MAX_S:
             self._trust(side)
             self._streams.reset(side)
-        return has_answered
+        return has_recovered
 
     def _send_probe(self, side: Side, *, is_repeat: bool = False) -> bool:
         """Return False if the connection has ended, for which the engine gets an event."""
@@ -260,7 +269,6 @@ class Silences:
         doubt.is_silent = True
         del self._doubted[side]
         _set_muted(side.peer, True)
-        side.peer.sock.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, _TTL_MAX)
         if not doubt.is_from_sibling:
             self._doubt_siblings(side)
 
@@ -281,7 +289,6 @@ class Silences:
         side.doubt = None
         self._doubted.pop(side, None)
         if side.peer is not None and (doubt.is_silent or doubt.is_owed_data):
-            side.peer.sock.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 0)
             _set_muted(side.peer, False)
             _acknowledge_for(side)
 
@@ -299,16 +306,26 @@ def _remote_ip(side: Side) -> str:
         return ""
 
 
-def _is_deaf(side: Side) -> bool:
-    """Return whether a side drops what it receives, so that probing it would tell nothing."""
+def _is_muted(side: Side) -> bool:
+    """Return whether the other side is silent. The kernel's probes on this one are lost then."""
     assert side.peer is not None
     return side.peer.doubt is not None and side.peer.doubt.is_silent
 
 
+def _has_undelivered_data(side: Side) -> bool:
+    """Return whether the other end has not yet acknowledged all that a side has sent."""
+    assert side.peer is not None
+    return not side.is_at_eof or queued_bytes(side.peer.sock, termios.TIOCOUTQ) > 0
+
+
 def _set_muted(side: Side, is_muted: bool) -> None:
-    if side.is_on_wire:  # elsewhere, there is no nftables rule
+    if side.is_on_wire:
         priority = MUTED_PRIORITY if is_muted else 0
         side.sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
+    else:
+        # A rootless cluster has no nftables rule on the host. So the socket drops what it receives,
+        # until the silence ends or the socket's own keepalive gives up.
+        side.sock.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, _TTL_MAX if is_muted else 0)
 
 
 def _acknowledge_for(side: Side) -> None:

@@ -38,7 +38,7 @@ _REPAIR_OFF: Final = -1
 _RECEIVE_QUEUE: Final = 1
 _SEND_QUEUE: Final = 2
 
-CreateSocket = Callable[[int, int], socket.socket]
+CreateAnySocket = Callable[[int, int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type and a protocol, in the pod network's namespace."""
 
 log = get_logger("wire")
@@ -52,7 +52,7 @@ def host_socket(kind: int, protocol: int = 0) -> socket.socket:
 class Wire:
     """Two raw sockets: one receives copies of SYNs, and the other sends packets."""
 
-    def __init__(self, create: CreateSocket = host_socket) -> None:
+    def __init__(self, create: CreateAnySocket = host_socket) -> None:
         """Open the sockets, and try them out. Raises OSError if the host does not allow that."""
         self._create = create
         with ExitStack() as cleanup:
@@ -133,12 +133,12 @@ class Wire:
             server = listener.getsockname()
             syn_filters.copy_new_syns(self.copies, ports=[server[1]], exempt=())
             # Until now, the raw socket has received every TCP packet.
-            for _ in self.syns(RECEIVE_BYTES):
+            for _ in self.syns(sys.maxsize):
                 pass
             with suppress(BlockingIOError):  # the connect is under way
                 client.connect(server)
             self.copies.settimeout(SELF_TEST_TIMEOUT_S)
-            syn = next(syn for syn in self.syns(RECEIVE_BYTES) if syn.server == server)
+            syn = next(syn for syn in self.syns(sys.maxsize) if syn.server == server)
             self.copies.setblocking(False)
             listener.setblocking(False)
             try:
@@ -159,7 +159,7 @@ def original_destination(sock: socket.socket) -> Address:
 
 
 def close_silently_later(sock: socket.socket) -> None:
-    """Make `close` send neither a FIN nor a reset. Raises OSError."""
+    """Make `close` send neither a FIN nor a reset."""
     sock.setsockopt(socket.IPPROTO_TCP, _TCP_REPAIR, _REPAIR_ON)
 
 

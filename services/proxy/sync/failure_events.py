@@ -23,7 +23,7 @@ from pybernetes.tasks import TaskGroup
 
 from ..core import failures
 from ..core.balancer import Balancer
-from ..core.failures import Failure, Tallies
+from ..core.failures import Failure, Report, Tallies
 from ..core.table import Backend, Route
 from ..relay.sockets import Network
 from .follower import BY_SERVICE
@@ -110,18 +110,17 @@ class FailureEvents:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(self._tallies.next_due_s()):
                     await self._has_new_tally.wait()
-            for total in self._tallies.take_due(self._loop.time()):
-                self._record_event(total)
+            for report in self._tallies.take_due(self._loop.time(), self._current_slices):
+                self._record_event(report)
             self._progress.moved()
 
-    def _record_event(self, total: Failure) -> None:
-        service = self._services.get(*total.route.service.split("/"))
+    def _record_event(self, report: Report) -> None:
+        service = self._services.get(*report.total.route.service.split("/"))
         # A Service that publishes unready pods expects some of them to refuse.
         if service is None or service.spec.publish_not_ready_addresses:
             return
-        reason = forgiven.FORGIVEN if total.is_hidden else forgiven.CONNECTIONS_FAILED
-        message = failures.format_message(total, self._current_slices(total.route))
-        self._events.event(service, "Warning", reason, message, topic=str(total.backend))
+        reason = forgiven.FORGIVEN if report.total.is_hidden else forgiven.CONNECTIONS_FAILED
+        self._events.event(service, "Warning", reason, report.message, topic=report.cause)
 
     async def _test_departed(self, departure: _Departure) -> None:
         """Count the connections that kube-proxy would have sent to a pod that no longer accepts."""

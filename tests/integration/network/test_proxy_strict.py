@@ -137,7 +137,7 @@ async def test_a_pod_that_stops_at_its_deletion_is_reported_although_nothing_has
         route = Route("shop/web", "http", Front(CLUSTER_IP, 80), (a, b), slices=slices)
         balancer = Balancer(route, Load(), Outliers(), random.Random(1))
         reporter.on_departure(balancer, route, a)
-        for _ in range(10 * has_clients):
+        for _ in range(10 if has_clients else 0):
             balancer.record_served("client", b)
         await eventually(lambda: [*reporter.left(), *recorder.left()], [])
 
@@ -151,7 +151,7 @@ async def test_a_pod_that_stops_at_its_deletion_is_reported_although_nothing_has
         "5 connections to Service web would have failed on Kubernetes:"
         f" pod a stopped serving port {shop.target_port}"
     )
-    assert messages == [expected] * is_reported
+    assert messages == ([expected] if is_reported else [])
 
 
 async def test_a_strict_proxy_routes_a_second_change_only_after_its_sync_period(tmp_path) -> None:

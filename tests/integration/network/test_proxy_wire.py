@@ -10,6 +10,7 @@ import random
 import select
 import socket
 import struct
+import termios
 import time
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -28,7 +29,7 @@ from pybernetes.services.proxy.relay import dialer, handshakes, silences, syn_fi
 from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
 from pybernetes.services.proxy.relay.sockets import Network, Place
-from pybernetes.services.proxy.relay.wire import Wire
+from pybernetes.services.proxy.relay.wire import Wire, queued_bytes
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 from tests.support.waiting import eventually
@@ -38,7 +39,6 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft")]
 SERVICE = ("127.96.0.1", 80)
 CLIENT_IP = "127.244.0.9"
 PATIENCE_S = 60.0
-IP_MINTTL = 21
 DELAYED_ACK_S = 0.04
 
 
@@ -223,6 +223,42 @@ async def test_a_strict_relay_makes_one_attempt_and_reports_each_failure(relay: 
     assert reported == [(CLOSED, False)] * outcomes.count("ECONNREFUSED")
 
 
+async def test_a_backend_that_ignores_one_syn_but_accepts_others_is_not_reported(
+    relay: Relay, monkeypatch
+) -> None:
+    monkeypatch.setattr(dialer, "REPORT_SILENCE_S", 3600)
+    server, backend = relay.server()
+    relay.serve(backend, is_strict=True)
+    with cut_off(f"ip addr {backend.address}"):
+        delayed = asyncio.ensure_future(in_thread(outcome))
+        await eventually(lambda: relay.engine.connections, 1)
+        (side,) = relay.engine._sides.values()
+        chain = "add chain ip full in { type filter hook input priority 0; }"
+        port = side.sock.getsockname()[1]
+        nft(f"add table ip full; {chain}; add rule ip full in tcp sport {port} drop")
+    await in_thread(relay.pair, server)
+    monkeypatch.setattr(dialer, "REPORT_SILENCE_S", 0)
+    await asyncio.wait([delayed], timeout=0.5)  # two of the dialer's checks
+    nft("delete table ip full")
+    assert await delayed == "accepted"
+    assert relay.failures == []
+
+
+@pytest.mark.parametrize("is_handover", [False, True])
+async def test_a_held_syn_does_not_outlive_its_listener(relay: Relay, is_handover: bool) -> None:
+    _, backend = relay.server()
+    listener = relay.serve(backend)
+    with cut_off(f"ip addr {backend.address}"):
+        connecting = asyncio.ensure_future(in_thread(outcome))
+        await eventually(lambda: relay.engine.connections, 1)
+        if is_handover:
+            relay.engine.share_listeners(True)
+        else:
+            relay.engine.close(listener)
+        assert relay.engine.connections == 0
+        assert await connecting == ("accepted" if is_handover else "ECONNREFUSED")
+
+
 async def test_a_syn_that_has_passed_dnat_is_held_too(relay: Relay) -> None:
     server, backend = relay.server()
     relay.serve(backend)
@@ -342,9 +378,14 @@ def error_of(sock: socket.socket) -> str:
     return errno.errorcode.get(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), "none")
 
 
-def deaf_count(relay: Relay) -> int:
+def silent_count(relay: Relay) -> int:
+    return sum(bool(side.doubt and side.doubt.is_silent) for side in relay.engine._sides.values())
+
+
+def muted_count(relay: Relay) -> int:
     sides = list(relay.engine._sides.values())
-    return sum(bool(side.sock.getsockopt(socket.IPPROTO_IP, IP_MINTTL)) for side in sides)
+    priorities = [side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) for side in sides]
+    return priorities.count(firewall.MUTED_PRIORITY)
 
 
 @pytest.mark.core
@@ -384,11 +425,11 @@ async def test_a_connection_without_timeouts_outlasts_a_silence(relay: Relay, si
     ends = await in_thread(relay.pair, server)
     with silenced(ends[silent]):
         ends[1 - silent].sendall(b"before")
-        await eventually(lambda: deaf_count(relay), 1)
+        await eventually(lambda: silent_count(relay), 1)
         ends[1 - silent].sendall(b"during")
     assert await in_thread(ends[silent].makefile("rb").read, 12) == b"beforeduring"
     await in_thread(assert_carries_data, *ends)
-    assert deaf_count(relay) == 0
+    assert muted_count(relay) == 0
 
 
 @pytest.mark.parametrize("is_half_closed", [False, True])
@@ -411,11 +452,42 @@ async def test_probes_do_not_disturb_a_healthy_connection(
     def scenario() -> None:
         for number in range(2):
             assert select.select([client], [], [], 2.0)[0] == [], "no probe's byte is delivered"
-            assert deaf_count(relay) == 0
+            assert muted_count(relay) == 0
             accepted.sendall(b"%d" % number)
             assert client.recv(10) == b"%d" % number
 
     await in_thread(scenario)
+
+
+async def test_a_client_can_close_after_its_server_has_closed_and_vanished(relay: Relay) -> None:
+    server, backend = relay.server()
+    relay.serve(backend)
+    client, accepted = await in_thread(relay.pair, server)
+    await eventually(lambda: all(side.has_answered_probe for side in relay.engine._sides.values()))
+    accepted.close()
+    assert await in_thread(client.recv, 1) == b""
+    with cut_off(f"ip addr {backend.address}"):
+        await eventually(lambda: silent_count(relay), 1)
+        client.close()
+        await eventually(lambda: relay.engine.connections, 0)
+
+
+async def test_a_slow_client_gets_the_response_of_a_server_that_has_vanished_since(
+    relay: Relay, monkeypatch
+) -> None:
+    monkeypatch.setattr(silences, "SWEEP_S", 0.1)
+    server, backend = relay.server()
+    relay.serve(backend)
+    client, accepted = await in_thread(relay.pair, server)
+    await eventually(lambda: all(side.has_answered_probe for side in relay.engine._sides.values()))
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    response = bytes(200_000)
+    await in_thread(accepted.sendall, response)
+    accepted.shutdown(socket.SHUT_WR)
+    await eventually(lambda: queued_bytes(accepted, termios.TIOCOUTQ), 0)
+    with cut_off(f"ip addr {backend.address}"):
+        await asyncio.sleep(2 * silences.PROBES_MAX * silences.REPEAT_S)  # the client is slow
+        assert await in_thread(client.makefile("rb").read) == response
 
 
 async def test_a_listener_can_reopen_beside_its_probed_connections(relay: Relay) -> None:
@@ -434,7 +506,7 @@ async def test_an_idle_client_does_not_learn_that_its_server_has_rebooted(relay:
     relay.serve(backend)
     client, accepted = await in_thread(relay.pair, server)
     with silenced(accepted):
-        await eventually(lambda: deaf_count(relay), 1)
+        await eventually(lambda: muted_count(relay), 1)
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         accepted.close()
     await eventually(lambda: relay.engine.connections, 0)
@@ -454,8 +526,8 @@ async def test_all_connections_to_an_ip_follow_the_first_that_is_probed(
     await eventually(lambda: sum(map(len, relay.engine._silences._sides_by_ip.values())), 2 * count)
     started_s = time.monotonic()
     with cut_off(f"ip addr {backend.address}"):
-        await eventually(lambda: deaf_count(relay), count)
-    await eventually(lambda: deaf_count(relay), 0)
+        await eventually(lambda: muted_count(relay), count)
+    await eventually(lambda: muted_count(relay), 0)
     assert time.monotonic() - started_s < count / 2
 
 
