@@ -48,8 +48,7 @@ class Release:
     def keeps_gated_fields(self) -> bool:
         """Whether fields are stored although their gate is off. Differs: Kubernetes drops them.
 
-        This holds only for 1.36 with default gates, whose stored Deployments may already have such
-        fields. If a new ReplicaSet lost them, it would never equal its Deployment's template.
+        This holds only for 1.36 with default gates, whose users may rely on such fields.
         """
         return self.minor == 36 and not self.switched
 

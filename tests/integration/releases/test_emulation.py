@@ -4,7 +4,7 @@ import grpc
 import orjson
 import pytest
 
-from pybernetes.machinery.releases import LATEST, OLDEST
+from pybernetes.machinery.releases import LATEST, OLDEST, upstream_defaults
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support import release_probes
@@ -123,6 +123,37 @@ def test_a_stored_object_keeps_a_feature_that_is_switched_off(start):
     assert "hostUsers" not in session.post(PODS, pod("after", hostUsers=False))["spec"]
     labelled = session.patch(f"{PODS}/before", {"metadata": {"labels": {"a": "b"}}})
     assert labelled["spec"]["hostUsers"] is False
+
+
+@pytest.mark.invariant
+def test_a_deployment_that_predates_strict_gates_gets_replica_sets_with_its_template(start):
+    session = start()
+    apps = "/apis/apps/v1/namespaces/default"
+    container = {"name": "main", "image": "a", "lifecycle": {"stopSignal": "SIGUSR1"}}
+    labels = {"app": "web"}
+    pod_spec = {"os": {"name": "linux"}, "containers": [container]}
+    template = {"metadata": {"labels": labels}, "spec": pod_spec}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    stored = session.post(f"{apps}/deployments", {"metadata": {"name": "web"}, "spec": spec})
+    assert "stopSignal" in str(stored["spec"]["template"])
+
+    restart(session, "--feature-gates=" + ",".join(upstream_defaults("")))
+    deployment = session.patch(f"{apps}/deployments/web", {"spec": {"replicas": 2}})
+    assert deployment["spec"]["template"] == stored["spec"]["template"]
+    owner = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "name": "web",
+        "uid": stored["metadata"]["uid"],
+        "controller": True,
+    }
+    metadata = {"name": "web-1", "ownerReferences": [owner]}
+    owned = session.post(f"{apps}/replicasets", {"metadata": metadata, "spec": spec})
+    assert owned["spec"]["template"] == stored["spec"]["template"]
+
+    unowned = session.post(f"{apps}/replicasets", {"metadata": {"name": "own"}, "spec": spec})
+    new_pod = session.post(PODS, pod("new", **pod_spec))
+    assert "stopSignal" not in str([unowned["spec"], new_pod["spec"]])
 
 
 @pytest.mark.invariant

@@ -22,6 +22,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
 
+from pybernetes.machinery import owners
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
@@ -146,6 +147,19 @@ def _rules_by_type(release: Release) -> dict[str, list[Rule]]:
     return rules
 
 
+def _is_copy_of_deployment(served: ResourceType, obj: Json) -> bool:
+    """Return whether an object is a Deployment's ReplicaSet, which must keep its whole template.
+
+    The Deployment may still use a feature that has been switched off. If its new ReplicaSet lost
+    the feature, their templates would differ, and the controller would create one ReplicaSet after
+    another. Differs: Kubernetes drops the feature from such a ReplicaSet too.
+    """
+    if (served.resource.group, served.resource.plural) != ("apps", "replicasets"):
+        return False
+    owner = owners.controller_of(obj) or {}
+    return (owner.get("apiVersion"), owner.get("kind")) == ("apps/v1", "Deployment")
+
+
 class Emulation:
     """Makes writes behave as in a release.
 
@@ -167,6 +181,8 @@ class Emulation:
 
     def drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
         """Remove the missing features from `new`, in place, except those that `old` uses."""
+        if _is_copy_of_deployment(served, new):
+            return
         used_by_old: set[str] | None = None
         for feature, part, changes in self._changes(served, new):
             if used_by_old is None:
