@@ -30,13 +30,16 @@ from .steps import (
     Front,
     History,
     Open,
+    Pin,
     Protocol,
     Resolve,
+    Roam,
     Sample,
     Send,
     Service,
     SetReady,
     SetSelected,
+    ShowSource,
     Step,
     Wait,
 )
@@ -75,8 +78,10 @@ class Difference:
     @property
     def client(self) -> str:
         """The step's own client, or that of the open connection."""
+        if isinstance(self.step, Sample | ShowSource | Pin | Roam | Open):
+            return self.step.client
         openings = [step for step in self.earlier_steps if isinstance(step, Open)]
-        return getattr(self.step, "client", "") or (openings[-1].client if openings else "")
+        return openings[-1].client if openings else ""
 
     @property
     def is_service_deleted(self) -> bool:
