@@ -131,6 +131,11 @@ class Route:
     """The EndpointSlices that the backends came from, in which events find a pod's name."""
 
     @property
+    def has_endpoints(self) -> bool:
+        """Whether the Service port has an endpoint at all. If not, kube-proxy refuses clients."""
+        return bool(self.backends) or self.has_only_remote_endpoints
+
+    @property
     def needs_listener(self) -> bool:
         """Whether to listen at all. Without a listener, the kernel refuses connections at once."""
         return bool(self.backends) or self.local_endpoints is not None

@@ -78,6 +78,9 @@ class PortRules:
         self._table_id = int(services.network_address)
         self._fronts: set[Front] = set()
 
+    def __contains__(self, front: Front) -> bool:
+        return front in self._fronts
+
     def add(self, front: Front, listener: socket.socket) -> None:
         """Route a frontend's packets to the socket that is bound to it."""
         if len(self._fronts) >= RULES_MAX:

@@ -159,9 +159,8 @@ class Datagrams:
         balancer = self._balancers_by_front[flow.front]
         self._outliers.record_failure(flow.backend, now_s)
         is_hidden = balancer.has_alternative(client_ip, now_s, tried=(flow.backend,))
-        wire = self._network.wire
-        if not is_hidden and wire is not None and flow.front in self._fronts_on_wire:
-            wire.send(packets.datagram_refusal(flow.client, flow.front.getsockname()), client_ip)
+        if not is_hidden:
+            self._refuse(flow.front, flow.client)
         if not flow.is_reported:
             flow.is_reported = True
             self.report_failure(
@@ -173,6 +172,13 @@ class Datagrams:
             self._loop.add_reader(flow.backend_sock, self._relay_from_backend, flow)
         else:
             self._close_flow(flow)
+
+    def _refuse(self, front: socket.socket, client: Address) -> None:
+        """Answer a client as a closed port does, if the wire reaches it."""
+        wire = self._network.wire
+        if wire is not None and front in self._fronts_on_wire:
+            client_ip, _ = client
+            wire.send(packets.datagram_refusal(client, front.getsockname()), client_ip)
 
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
@@ -186,6 +192,8 @@ class Datagrams:
         client_ip, _ = client
         backend = self._network.pick(balancer, client_ip, self._loop.time(), protocol=UDP)
         if backend is None:
+            if not balancer.route.has_endpoints:
+                self._refuse(front, client)
             return None
         if len(self._flows) >= FLOWS_MAX:
             self._close_flow(next(iter(self._flows.values())))

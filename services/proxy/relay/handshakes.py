@@ -151,7 +151,8 @@ class Handshakes:
         assert syn is not None
         del self._dials[dial.listener, syn.client]
         # Differs: unless the balancer is strict, a client that may reach no backend is refused.
-        is_dropped = error_number == NO_BACKEND and dial.balancer.is_strict
+        would_drop = dial.balancer.is_strict and dial.balancer.route.has_endpoints
+        is_dropped = error_number == NO_BACKEND and would_drop
         if (code := _ICMP_CODES.get(error_number)) is not None:
             self._wire.send(packets.syn_unreachable(syn, code), dial.client_ip)
         elif error_number != errno.ETIMEDOUT and not is_dropped:

@@ -87,6 +87,8 @@ class Listeners:
         self._socket_closers: dict[Front, dict[Place, Callable[[], None]]] = {}
         self._bind_errors: dict[Front, str] = {}
         """The last error of each frontend that could not be bound."""
+        self._closed_intercepts: set[Front] = set()
+        """The frontends without a listener whose routing rules remain for open connections."""
         self._retry_timer: asyncio.TimerHandle | None = None
 
     @property
@@ -128,6 +130,7 @@ class Listeners:
                 self._balancers[front] = self._new_balancer(route)
                 self._open_front(front)
         self._outliers.retain(self._route_counts)
+        self._remove_unused_rules()
         self._retry_later()
         if changes:
             self.on_change(changes)
@@ -139,8 +142,9 @@ class Listeners:
             )
 
     def freeze(self) -> None:
-        """Stop retrying the frontends that could not be bound."""
+        """Stop retrying the frontends that could not be bound, and leave rules to the successor."""
         self._bind_errors.clear()
+        self._closed_intercepts.clear()
 
     async def drain_datagrams(self, grace_s: float) -> None:
         """Leave new datagrams to the successor proxy, but forward responses for `grace_s`."""
@@ -157,9 +161,16 @@ class Listeners:
             self._retry_timer.cancel()
 
     def _needs_listener(self, route: Route) -> bool:
-        """A strict proxy also listens in order to drop what the kernel would refuse."""
-        can_drop = self._is_strict and self._engine.network.wire is not None
-        return route.needs_listener or (can_drop and route.has_only_remote_endpoints)
+        """A strict proxy also listens without backends, if the kernel is unlike kube-proxy then.
+
+        The kernel would refuse what a traffic policy drops, and route an external IP to its owner.
+        """
+        if route.needs_listener:
+            return True
+        if not self._is_strict or self._engine.network.wire is None:
+            return False
+        may_be_intercepted = route.origin is Origin.EXTERNAL and self._port_rules is not None
+        return route.has_only_remote_endpoints or may_be_intercepted
 
     def _listener_settings(self, route: Route | None) -> object:
         """Return a key that is equal for routes that can share their sockets."""
@@ -259,24 +270,35 @@ class Listeners:
         if self._port_rules is None:
             raise OSError(errno.EADDRNOTAVAIL, "without root, the address must be this machine's")
         self._port_rules.add(route.front, sock)
+        self._closed_intercepts.discard(route.front)
 
     def _close_front(self, front: Front) -> None:
         del self._balancers[front]
         self._bind_errors.pop(front, None)
         for close in self._socket_closers.pop(front, {}).values():
             close()
-        if self._port_rules is not None:
+        if self._port_rules is not None and front in self._port_rules:
+            self._closed_intercepts.add(front)
+
+    def _remove_unused_rules(self) -> None:
+        """Stop intercepting closed frontends, except those that still have open connections."""
+        if self._port_rules is None or not self._closed_intercepts:
+            return
+        fronts_in_use = {balancer.route.front for balancer in self._engine.balancers()}
+        for front in self._closed_intercepts - fronts_in_use:
+            self._closed_intercepts.remove(front)
             try:
                 self._port_rules.discard(front)
             except OSError as error:
                 log.error("cannot remove a routing rule", front=str(front), error=str(error))
 
     def _retry_later(self) -> None:
-        if self._bind_errors and self._retry_timer is None:
-            self._retry_timer = self._loop.call_later(RETRY_S, self._try_unbound)
+        if (self._bind_errors or self._closed_intercepts) and self._retry_timer is None:
+            self._retry_timer = self._loop.call_later(RETRY_S, self._retry)
 
-    def _try_unbound(self) -> None:
+    def _retry(self) -> None:
         self._retry_timer = None
         for front in list(self._bind_errors):
             self._open_front(front)
+        self._remove_unused_rules()
         self._retry_later()

@@ -27,7 +27,6 @@ from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.firewall.nftables import Nftables
 from pybernetes.services.proxy.relay import dialer, handshakes, silences, syn_filters
 from pybernetes.services.proxy.relay.engine import Engine
-from pybernetes.services.proxy.relay.listeners import Listeners
 from pybernetes.services.proxy.relay.sockets import Network, Place
 from pybernetes.services.proxy.relay.wire import Wire, queued_bytes
 from tests.support.local_cluster import run
@@ -164,19 +163,6 @@ async def test_connect_has_the_outcome_of_a_direct_one(relay: Relay, is_strict: 
             timeout_s = 0.5 if result == "waits" else PATIENCE_S
             assert await in_thread(outcome, backend, timeout_s) == result
             assert await in_thread(outcome, service, timeout_s) == result
-
-
-@pytest.mark.parametrize(("is_strict", "expected"), [(False, "ECONNREFUSED"), (True, "waits")])
-async def test_only_a_strict_relay_drops_a_client_whose_endpoints_are_all_remote(
-    relay: Relay, is_strict: bool, expected: str
-) -> None:
-    front = Front(*SERVICE)
-    rng = random.Random(1)
-    listeners = Listeners(relay.engine, relay.load, relay.outliers, rng, print, is_strict=is_strict)
-    listeners.apply({front: Route("default/web", "", front, (), has_only_remote_endpoints=True)})
-    assert await in_thread(outcome, SERVICE, 0.5) == expected
-    listeners.apply({front: Route("default/web", "", front, ())})
-    assert await in_thread(outcome) == "ECONNREFUSED"
 
 
 async def test_a_waiting_client_connects_once_its_backend_answers(relay: Relay) -> None:

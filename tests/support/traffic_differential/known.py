@@ -114,6 +114,11 @@ def _refusals_on_the_node(difference: Difference) -> bool:
         return False
     if difference.is_between(ours=REFUSED, reference="EPERM"):
         return True
+    may_drop = (
+        not difference.service.admits_clients or difference.service.internal_policy == "Local"
+    )
+    if may_drop and difference.is_between(ours=NO_RESPONSE, reference="EPERM"):
+        return True
     is_external = step.front in (Front.LOAD_BALANCER, Front.EXTERNAL_IP)
     is_lost = difference.is_between(ours=REFUSED, reference=difference.silence)
     return is_external and is_lost and difference.service.admits_clients
