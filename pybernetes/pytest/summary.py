@@ -2,7 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
-EVENTS_INTRODUCTION = "These failures happen on Kubernetes, even if the test has passed:"
+EVENTS_INTRODUCTION = (
+    "These failures happen on Kubernetes, even if the test has passed."
+    " A message about an image's pull or VOLUME names only a risk:"
+)
 MESSAGES_MAX = 5
 """How many messages are printed for one test."""
 

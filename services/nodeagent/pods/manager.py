@@ -233,7 +233,9 @@ class PodManager:
         On a strict node, as with a kubelet, a running pod sees the change only at its next sync.
         """
         worker = self._workers.get(uid)
-        if worker is not None and not (self._actions.config.strict and worker.has_started_all):
+        if worker is not None and not (
+            self._actions.config.strict and worker.is_running_without_retries
+        ):
             worker.retry_now()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:

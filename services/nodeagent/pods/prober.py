@@ -12,6 +12,7 @@ from http import HTTPStatus
 from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
+from pybernetes.component import timers
 from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import DEFAULT, Release
 
@@ -201,11 +202,13 @@ async def probe_loop(
     initial_verdict: Verdict,
     on_result: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[str, str], None],
+    early_attempt_s: float | None = None,
 ) -> None:
     """Probe at each tick; pass each verdict, with a failure's output, to `on_result`.
 
     `warn` emits an event, given its reason and message. As in the kubelet, a probe that could not
     run counts neither as a success nor as a failure. A startup probe stops after its first success.
+    `early_attempt_s` is the time of an attempt before the first tick, whose failure is ignored.
 
     Kubernetes: `doProbe`.
     """
@@ -217,23 +220,32 @@ async def probe_loop(
     counts = prober.counts
     labels = probe_labels(pod, container.name, kind)
     uid = pod.metadata.uid
+    timeout_s = float(probe.timeout_seconds or 1)
+
+    async def attempt(*, ignores_failure: bool) -> None:
+        nonlocal verdict
+        started_s = perf_counter()
+        perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
+        # The probe is repeated if the pod was frozen while it ran.
+        success, output = await prober.freezer.undisturbed(uid, perform)
+        if ignores_failure and not success:
+            return
+        counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
+        verdict = verdict.with_result(probe, success=success)
+        on_result(kind, verdict, None if success else output)
+        if success and output and probe.http_get is not None:
+            warn("ProbeWarning", f"{kind.value} probe warning: {output}")
+
     try:
-        while True:
+        if early_attempt_s is not None:
+            await timers.sleep(max(0.0, early_attempt_s - timers.source().time()))
+            with contain_errors("probe", pod=pod.metadata.name):
+                await attempt(ignores_failure=True)
+        while not (kind is Kind.STARTUP and verdict.passing):
             await ticker.wait()
-            timeout_s = float(probe.timeout_seconds or 1)
-            started_s = perf_counter()
             # An exception in this block is logged and passed to `on_error`, and the loop goes on.
             with contain_errors("probe", on_error, pod=pod.metadata.name):
-                perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
-                # The probe is repeated if the pod was frozen while it ran.
-                success, output = await prober.freezer.undisturbed(uid, perform)
-                counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
-                verdict = verdict.with_result(probe, success=success)
-                on_result(kind, verdict, None if success else output)
-                if success and output and probe.http_get is not None:
-                    warn("ProbeWarning", f"{kind.value} probe warning: {output}")
-            if kind is Kind.STARTUP and verdict.passing:
-                return
+                await attempt(ignores_failure=False)
     finally:
         counts.forget_probes(labels, uid)
 

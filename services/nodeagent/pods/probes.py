@@ -29,7 +29,7 @@ from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import RELIST_S, Health, Kind, Verdict, health, initial_verdict, probes_of
 from .prober import Prober, probe_loop
 from .startup import wait_until_started
-from .ticker import Ticker
+from .ticker import ROUNDING_S, Ticker
 
 DEFAULT_PERIOD_S = 10
 
@@ -185,6 +185,9 @@ class PodProbes:
         for kind, probe in probes_of(container).items():
             if kind in self._timing.ticked:
                 state.tickers[kind] = self._kubelet_ticker(probe, run, started_s)
+        if self._timing.tries_startup_early:
+            _hold_back_liveness(state.tickers)
+        for kind in probes_of(container):
             work = self._run_probe(state, pod, container, kind, ip, on_result)
             state.tasks.append(self.tasks.create_task(work, name=f"{kind.value}-{container.name}"))
         return state
@@ -226,9 +229,10 @@ class PodProbes:
         if kind is Kind.STARTUP and verdict.passing:
             return
         if ticker := state.tickers.get(kind):
-            ticker.skip_past_ticks()
+            ticker.skip_ticks_before(timers.source().time())
         else:
             ticker = _immediate_ticker(probe, state.started_s)
+        is_tried_early = kind is Kind.STARTUP and self._timing.tries_startup_early
         await probe_loop(
             self._prober,
             pod,
@@ -240,7 +244,21 @@ class PodProbes:
             initial_verdict=verdict,
             on_result=on_result,
             warn=partial(self._warn, pod, container),
+            early_attempt_s=_early_attempt_s(probe, state, ticker) if is_tried_early else None,
         )
+
+
+def _early_attempt_s(probe: Probe, state: _ProbeState, ticker: Ticker) -> float | None:
+    """Return when the initial delay ends; None if the first tick comes then anyway."""
+    delay_end_s = state.started_s + probe.initial_delay_seconds
+    return delay_end_s if delay_end_s < ticker.due_s - ROUNDING_S else None
+
+
+def _hold_back_liveness(tickers: dict[Kind, Ticker]) -> None:
+    """Skip the liveness ticks until a kubelet would have seen the startup probe pass."""
+    if Kind.STARTUP in tickers and Kind.LIVENESS in tickers:
+        has_started_s = tickers[Kind.STARTUP].due_s + RELIST_S
+        tickers[Kind.LIVENESS].skip_ticks_before(has_started_s - ROUNDING_S)
 
 
 def _immediate_ticker(probe: Probe, started_s: float) -> Ticker:

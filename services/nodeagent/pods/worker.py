@@ -193,7 +193,7 @@ class PodWorker:
         self._sync_requested.set()
 
     @property
-    def has_started_all(self) -> bool:
+    def is_running_without_retries(self) -> bool:
         """Whether the pod runs, and no step waits for a retry."""
         return self._pod.status.phase == "Running" and not self._steps.failures
 

@@ -197,8 +197,9 @@ async def test_a_crash_during_the_startup_check_is_reported(tmp_path, monkeypatc
     crash = "sleep 0.5 & while kill -0 $!; do :; done; exit 1"
     owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u"}
     async with node_with_box(tmp_path, strict=False) as node:
+        containers = box(crash, ports=[{"containerPort": 8080}])
         tree = pod_tree(
-            "web", node=node.config.node_name, containers=box(crash), restartPolicy="Always"
+            "web", node=node.config.node_name, containers=containers, restartPolicy="Always"
         )
         tree["metadata"]["ownerReferences"] = [owner | {"controller": True}]
         node.api.put(Pod, tree)

@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import Pod
 from .capabilities import NAMES
 from .observed import ContainerRun
 
-NOTICEABLE_RUN: Final = timedelta(seconds=0.25)
+KUBELET_VISIBLE_RUN_MIN: Final = timedelta(seconds=0.25)
 """A kubelet, which looks once per second, rarely sees a shorter run as running."""
 
 
@@ -26,13 +26,16 @@ def unpulled_image(image: str) -> str:
 
 
 def early_crash(pod: Pod, run: ContainerRun) -> str:
-    """Describe a run that ended before its startup check; "" if no rollout could depend on it."""
+    """Describe a run that ended before its startup check; "" if it would have had no traffic."""
     has_controller = any(owner.controller for owner in pod.metadata.owner_references)
     is_workload = has_controller and pod.spec.restart_policy == "Always"
     is_first_crash = run.attempt == 0 and run.exit_code != 0
-    was_noticeable = (run.finished_at or run.started_at) - run.started_at >= NOTICEABLE_RUN
+    duration = (run.finished_at or run.started_at) - run.started_at
+    was_visible = duration >= KUBELET_VISIBLE_RUN_MIN
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    has_port = any(container.ports for container in containers if container.name == run.name)
     is_deleted = pod.metadata.deletion_timestamp is not None
-    if is_deleted or not (is_workload and is_first_crash and was_noticeable):
+    if is_deleted or not (is_workload and has_port and is_first_crash and was_visible):
         return ""
     return (
         f"On Kubernetes, container {run.name} could have become Ready before it crashed, received"

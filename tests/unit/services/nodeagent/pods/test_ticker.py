@@ -40,8 +40,11 @@ class Application(Prober):
         return self.is_well(now_s), ""
 
 
-def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, **probes):
-    """Return the times of each probe of a container whose runs start at the times `starts`."""
+def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, reasons=None, **probes):
+    """Return the times of each probe of a container whose runs start at the times `starts`.
+
+    The reasons of the pod's events are added to the list `reasons`.
+    """
     fields = {f"{kind}Probe": {"exec": {"command": [kind]}, **probes[kind]} for kind in probes}
     pod = msgspec.convert(pod_tree(containers=[{"name": "main", "image": "app", **fields}]), Pod)
     application = Application(timing, is_well)
@@ -64,6 +67,8 @@ def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, **prob
                 loop.call_at(start_s, sync)
             await asyncio.sleep(for_s)
             pod_probes.stop()
+        if reasons is not None:
+            reasons.extend(event.split()[0] for event in recorder.left())
 
     simulate(main, seed=0)
     return application.times
@@ -93,7 +98,30 @@ def test_a_liveness_probe_waits_for_its_first_tick_after_the_startup_probe(timin
         startup={"periodSeconds": 11, "failureThreshold": 9},
         liveness={"periodSeconds": 20},
     )
-    assert times == {"startup": [11, 22], "liveness": [40, 60]}
+    early_attempts = [0] if timing is DEFAULT_TIMING else []
+    assert times == {"startup": [*early_attempts, 11, 22], "liveness": [40, 60]}
+
+
+@pytest.mark.parametrize("delay_s", [0, 3, 30])
+def test_by_default_a_startup_probe_passes_when_its_delay_ends_but_liveness_waits(delay_s):
+    times = probe_times(
+        DEFAULT_TIMING,
+        startup={"initialDelaySeconds": delay_s, "periodSeconds": 30},
+        readiness={"periodSeconds": 100},
+        liveness={"periodSeconds": 10},
+    )
+    assert times == {"startup": [delay_s], "readiness": [delay_s], "liveness": [40, 50, 60]}
+
+
+@pytest.mark.parametrize(("for_s", "expected"), [(29, []), (31, ["Unhealthy"])])
+def test_the_failure_of_an_early_startup_probe_does_not_count(for_s, expected):
+    probe = {"initialDelaySeconds": 3, "periodSeconds": 30, "failureThreshold": 1}
+    reasons = []
+    times = probe_times(
+        DEFAULT_TIMING, is_well=lambda _: False, for_s=for_s, reasons=reasons, startup=probe
+    )
+    assert times["startup"][0] == 3
+    assert reasons == expected
 
 
 @BOTH_TIMINGS

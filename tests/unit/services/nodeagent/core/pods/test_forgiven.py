@@ -18,8 +18,9 @@ CRASH = ContainerRun(
 OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "a", "uid": "u", "controller": True}
 
 
-def pod(policy="Always", owners=(OWNER,)):
-    tree = pod_tree(restartPolicy=policy)
+def pod(policy="Always", owners=(OWNER,), ports=({"containerPort": 80},)):
+    container = {"name": "main", "image": "app", "ports": list(ports)}
+    tree = pod_tree(restartPolicy=policy, containers=[container])
     tree["metadata"]["ownerReferences"] = list(owners)
     return msgspec.convert(tree, Pod)
 
@@ -33,6 +34,7 @@ def test_an_early_crash_of_a_workloads_container_is_reported():
     [
         (pod(policy="Never"), CRASH),
         (pod(owners=()), CRASH),
+        (pod(ports=()), CRASH),
         (pod(), replace(CRASH, attempt=1)),
         (pod(), replace(CRASH, exit_code=0)),
         (pod(), replace(CRASH, finished_at=START + timedelta(seconds=0.01))),
