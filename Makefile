@@ -26,11 +26,13 @@ USUAL_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms;
 WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(USUAL_TRANSPORT))
 # Empty: host for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
-# 1 or 0. Empty: 0 for a new cluster, otherwise what the cluster had.
+# 1, true, 0 or false. Empty: 0 for a new cluster, otherwise what the cluster had.
 STRICT ?=
 STRICT_FLAG_1 = --strict
+STRICT_FLAG_true = --strict
 STRICT_FLAG_0 = --no-strict
-STRICT_FLAG = $(if $(STRICT),$(or $(STRICT_FLAG_$(STRICT)),$(error STRICT must be 1 or 0)))
+STRICT_FLAG_false = --no-strict
+STRICT_FLAG = $(if $(STRICT),$(or $(STRICT_FLAG_$(STRICT)),$(error STRICT must be true or false (or 1 or 0))))
 SEEDS ?= 1-10
 OF ?= store
 # Empty: `make differential` compares every part whose reference is installed.

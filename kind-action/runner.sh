@@ -79,11 +79,11 @@ refuse_with_from() {
 # The input `strict` also holds for each `kind create cluster` of a later step.
 export_strict() {
     case "${INPUT_STRICT:-false}" in
-        true)
+        true | 1)
             export PYBERNETES_KIND_STRICT=true
             echo PYBERNETES_KIND_STRICT=true >>"$GITHUB_ENV"
             ;;
-        false) ;;
+        false | 0) ;;
         *) fail "strict must be true or false" ;;
     esac
 }
@@ -92,7 +92,7 @@ export_strict() {
 start_copy() {
     local name="kind-${INPUT_CLUSTER_NAME:-kind}" flags=()
     [ "${PYBERNETES_KIND_RUNTIME:-auto}" = auto ] || flags=(--runtime="$PYBERNETES_KIND_RUNTIME")
-    [ "${PYBERNETES_KIND_STRICT:-}" != true ] || flags+=(--strict)
+    case "${PYBERNETES_KIND_STRICT:-}" in true | 1) flags+=(--strict) ;; esac
     "$1" "$home/bin/pybernetes" up --from="$INPUT_FROM" --name="$name" --context="$name" \
         --timeout=300 "${flags[@]}" || fail "Cannot start a copy of $INPUT_FROM."
     "$home/bin/kind" export kubeconfig --name="${name#kind-}" --kubeconfig="${INPUT_KUBECONFIG:-}"

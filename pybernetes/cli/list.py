@@ -37,10 +37,9 @@ def _list(arguments: argparse.Namespace) -> int:
     for row in rows:
         # For example, "2+100" means 2 real nodes and 100 simulated ones.
         nodes = "+".join(str(count) for count in (row["nodes"], row["simulated_nodes"]) if count)
-        strict = "yes" if row["strict"] else "no"
-        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"], strict)
+        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
         lines.append([str(cell or "-") for cell in cells])
-    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY", "STRICT"), lines), sep="\n")
+    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
     return 0
 
 

@@ -29,6 +29,8 @@ from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind
 from .objects import ObjectsClient
 
+PROGRESS_PREFIX = "events of "
+"""How a component's report of its pending work begins, if that work is an unsent event."""
 PENDING_MAX = 1_000
 """Unsent events kept while the server is unavailable: about a megabyte."""
 
@@ -132,7 +134,7 @@ class EventRecorder:
     @property
     def name(self) -> str:
         """The name under which `settle` reports this recorder's pending work."""
-        return f"events of {self._component}"
+        return f"{PROGRESS_PREFIX}{self._component}"
 
     def left(self) -> Iterator[str]:
         """Describe the events that are not sent yet."""

@@ -5,6 +5,7 @@ those three modules first. The procedures that use this package are in `pybernet
 
 What a cluster is:
     spec, validation                  the content of cluster.json, and its rules
+    spec_changes                      what the flags of `up` change in a saved spec
     settings, setting_types           the flags of `up` that the spec remembers
     plan, node_timeouts               the processes, with their flags and addresses
     networks, ports                   choose free CIDRs and ports

@@ -1,8 +1,8 @@
 """How soon a cluster notices a dead node and moves its pods, as flags of the services. Pure.
 
 The nodes of a single machine are local processes, so their timeouts are short. A multi-machine
-cluster and a strict one get no flags. They keep the services' defaults, which are Kubernetes', and
-which environment variables can change.
+cluster and a strict one keep the services' defaults, which environment variables can change. Those
+are Kubernetes' timeouts, except that only a strict controller has the 50 s grace period of 1.32.
 """
 
 from .spec import ClusterSpec
@@ -22,13 +22,13 @@ VARIABLES = (
 
 def controller_flags(spec: ClusterSpec) -> tuple[str, ...]:
     return (
-        *_unless_kubernetes_default(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
-        *_unless_kubernetes_default(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        *_if_timeouts_are_short(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
+        *_if_timeouts_are_short(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
     )
 
 
 def apiserver_flags(spec: ClusterSpec) -> tuple[str, ...]:
-    return _unless_kubernetes_default(spec, f"--controlled-pod-toleration-s={TOLERATION_S}")
+    return _if_timeouts_are_short(spec, f"--controlled-pod-toleration-s={TOLERATION_S}")
 
 
 def node_agent_flags(spec: ClusterSpec) -> tuple[str, ...]:
@@ -36,5 +36,5 @@ def node_agent_flags(spec: ClusterSpec) -> tuple[str, ...]:
     return () if spec.machine else spec.unless_patched(f"--heartbeat-s={HEARTBEAT_S}")
 
 
-def _unless_kubernetes_default(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
+def _if_timeouts_are_short(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
     return () if spec.machine or spec.strict else spec.unless_patched(flag)

@@ -56,8 +56,7 @@ class ClusterSettings:
     ).field()
     strict: bool = Setting(
         False,
-        "forgive nothing that Kubernetes does not, so that a test that passes here passes there;"
-        " implies --full",
+        "expose bugs that a default cluster hides, as Kubernetes would; implies --full",
         passed_to=(Service.APISERVER, Service.CONTROLLER, Service.NODE_AGENT, Service.PROXY),
         inherited_by=Machines.ALL,
         is_in_bootstrap_kubeconfig=True,

@@ -76,7 +76,8 @@ def _refuse_impossible_changes(
 
 def _next_version(saved: ClusterSpec | None, desired: ClusterSpec) -> str:
     """Return the requested Kubernetes version, or else the saved one, as MAJOR.MINOR."""
-    version = desired.kubernetes_version or (saved.kubernetes_version if saved else "")
+    saved_version = saved.kubernetes_version if saved else ""
+    version = desired.kubernetes_version or saved_version
     try:
         release = releases.parse(version)
         if saved and release.minor < releases.minor_of(saved.kubernetes_version):

@@ -261,7 +261,7 @@ def _validate_strict(spec: ClusterSpec) -> None:
         return
     raise ClusterError(
         f"{conflict} is not possible in a strict cluster, whose pods have their own images and"
-        " networks; --no-strict makes a cluster an ordinary one"
+        " networks; drop that setting, or use a cluster that is not strict"
     )
 
 

@@ -32,6 +32,7 @@ from pybernetes.machinery import releases
 from pybernetes.operations import faults
 from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
 from pybernetes.primitives.cached import cached_property
+from pybernetes.primitives.unset import UnsetStr, is_unset
 
 from .background import Background
 from .summary import Summary
@@ -42,21 +43,18 @@ if TYPE_CHECKING:
 
     from .pyb import Cluster
 
-
-class _Default(str):
-    """The default of an argument, which `strict` may replace, unlike a value that a test gives."""
-
-    __slots__ = ()
-
-
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
-DEFAULT_IMAGES: str = _Default("never")
+DEFAULT_IMAGES: str = UnsetStr("never")
 """Unlike those of `pybernetes up`, the pods of tests run the host's programs by default."""
-DEFAULT_NETWORK: str = _Default(DEFAULTS.rootless_network)
+DEFAULT_NETWORK: str = UnsetStr(DEFAULTS.rootless_network)
 UP_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
+SNAPSHOT_NOT_STRICT = (
+    f"{LIMIT_PREFIX}some tests ran on a default cluster, because their snapshot was taken in one."
+    " Fix: take the snapshot in a strict cluster"
+)
 
 
 class Clusters:
@@ -163,11 +161,8 @@ class Clusters:
 
     def _is_strict(self, strict: bool | None) -> bool:
         """Return the value of an argument `strict`, or its default. Raises ValueError."""
-        if strict is None:
-            return self._is_strict_by_default
-        if not isinstance(strict, bool):
-            raise ValueError(f"strict: Invalid value: {strict!r}: must be True or False")
-        return strict
+        validate_strict(strict)
+        return self._is_strict_by_default if strict is None else strict
 
     def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
         """Return the version and the feature gates as a spec has them. Raises ValueError."""
@@ -185,6 +180,13 @@ class Clusters:
         The copy of an in-process cluster is one too. When it is closed, it may stay up until
         `stop_idle`, so that the next call can reuse it. Raises ClusterError.
         """
+        cluster = self._start_copy(snapshot)
+        cluster.run(cluster.event_reader.ignore_existing())
+        if self._is_strict_by_default and cluster.spec and not cluster.spec.strict:
+            self._summary.add_notes([SNAPSHOT_NOT_STRICT])
+        return cluster
+
+    def _start_copy(self, snapshot: "Snapshot | os.PathLike[str] | str") -> "Cluster":
         if not isinstance(snapshot, str | os.PathLike):
             if snapshot.archive is None or snapshot.is_in_process:
                 return self._add_in_process(self._background.run(self._host.acquire(snapshot)))
@@ -286,7 +288,7 @@ class Clusters:
         flags = [f"--name={keep}"] if keep else [f"--data-dir={data_dir}", f"--owner={os.getpid()}"]
         with reserved_port() as port:  # the default port is left to the user's own cluster
             if not (data_dir / "cluster.json").exists():
-                flags += _flags_of_up({**settings, "context": CONTEXT, "api_port": port})
+                flags += _flags_of_up(data_dir, {**settings, "context": CONTEXT, "api_port": port})
             self._run_up(f"--timeout={UP_TIMEOUT_S}", *flags)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
@@ -340,13 +342,20 @@ class Clusters:
         return cluster
 
 
-def _flags_of_up(settings: Mapping[str, Any]) -> list[str]:
+def validate_strict(strict: object) -> None:
+    """Check the argument `strict` of a factory or a marker. Raises ValueError."""
+    if not isinstance(strict, bool | None):
+        raise ValueError(f"strict: Invalid value: {strict!r}: must be True or False")
+
+
+def _flags_of_up(data_dir: Path, settings: Mapping[str, Any]) -> list[str]:
     """Return the flags for the settings that are not None. Raises ValueError."""
     values = {name: value for name, value in settings.items() if value is not None}
-    if values["strict"] and values["runtime"] != "fake":
+    requested = ClusterSpec(data_dir, strict=values["strict"], runtime=values["runtime"])
+    if requested.implies_full:
         for name, implied in FULL.items():
             value = values.pop(name, implied)  # --strict implies the right one
-            if value != implied and not isinstance(value, _Default):
+            if value != implied and not is_unset(value):
                 raise ValueError(
                     f'{name}="{value}" is not possible in a strict cluster, whose pods have their'
                     " own images and networks; pass strict=False"

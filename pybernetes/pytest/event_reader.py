@@ -12,12 +12,12 @@ from contextlib import AsyncExitStack, suppress
 import grpc
 
 from pybernetes.api.core_v1 import Event
+from pybernetes.client.events import PROGRESS_PREFIX
 from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import forgiven
-from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.progress.v1_pb2 import WaitRequest
 from pybernetes.rpc.progress.v1_pb2_grpc import ProgressStub
 
@@ -54,6 +54,13 @@ class EventReader:
         self._proxy: grpc.aio.Channel | None = None
         self._first_test = current_test()
         self._reported_uids: set[str] = set()
+        self._inherited_counts: dict[str, int] = {}
+        """The count of each event that came with a snapshot, by its UID."""
+
+    async def ignore_existing(self) -> None:
+        """Report none of the events that a restored cluster begins with, unless one recurs."""
+        events = await self._list_events("", self._first_test)
+        self._inherited_counts = {event.metadata.uid: event.count for event in events}
 
     async def read_cluster(self) -> None:
         """Report the events of all namespaces. The cluster must belong to this session."""
@@ -63,29 +70,30 @@ class EventReader:
         """Report the events of a namespace that has been in use since `first_test`."""
         is_shared = first_test != current_test()
         heading = f"{first_test} or a later test" if is_shared else first_test
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                events = await self._list_new_events(namespace)
-        except (ApiError, TimeoutError) as error:
-            reason = str(error) or "the API server does not respond"
-            self._summary.add_notes([f"{heading}: cannot read the events: {reason}"])
-            return
+        events = [
+            event
+            for event in await self._list_events(namespace, heading)
+            if event.metadata.uid not in self._reported_uids
+            and self._inherited_counts.get(event.metadata.uid) != event.count
+        ]
+        self._reported_uids.update(event.metadata.uid for event in events)
         if events:
             from pybernetes.diagnosis.core.forgiven_events import newest_messages  # slow to import
 
             self._summary.add(heading, newest_messages(events))
 
-    async def _list_new_events(self, namespace: str) -> list[Event]:
-        await self._wait_for_proxy()
-        client = (await self._access()).client
-        warnings = await client.list(Event, namespace, field_selector="type=Warning")
-        events = [
-            event
-            for event in warnings.items
-            if event.reason in forgiven.REASONS and event.metadata.uid not in self._reported_uids
-        ]
-        self._reported_uids.update(event.metadata.uid for event in events)
-        return events
+    async def _list_events(self, namespace: str, heading: str) -> list[Event]:
+        """Return the events of a namespace. After an error, add a note and return none."""
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                await self._wait_for_proxy()
+                client = (await self._access()).client
+                warnings = await client.list(Event, namespace, field_selector="type=Warning")
+        except Exception as error:  # a test may break its cluster in any way
+            reason = str(error) or "the API server does not respond"
+            self._summary.add_notes([f"{heading}: cannot read the events: {reason}"])
+            return []
+        return [event for event in warnings.items if event.reason in forgiven.REASONS]
 
     async def _wait_for_proxy(self) -> None:
         """Let the proxy send the event about a test's last connection, which may be queued."""
@@ -99,6 +107,6 @@ class EventReader:
         with suppress(grpc.aio.AioRpcError):  # the test has killed or paused the proxy
             progress = await proxy.Wait(WaitRequest(timeout_ms=0), timeout=PROXY_RESPONSE_S)
             # Other pending work, such as a strict proxy's next sync, must not slow down each test.
-            if any("events" in work for work in progress.left):
+            if any(work.startswith(PROGRESS_PREFIX) for work in progress.left):
                 request = WaitRequest(timeout_ms=PROXY_WAIT_MS, ignore_blocked=True)
                 await proxy.Wait(request, timeout=PROXY_WAIT_MS / 1000 + PROXY_RESPONSE_S)

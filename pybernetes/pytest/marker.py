@@ -12,7 +12,7 @@ import pytest
 
 from pybernetes.primitives.dataclass import dataclass
 
-from .clusters import Clusters
+from .clusters import Clusters, validate_strict
 
 if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot
@@ -68,8 +68,10 @@ def parse(marker: pytest.Mark | None) -> ClusterChoice:
     arguments = dict(marker.kwargs)
     is_full = bool(arguments.pop("full", False))
     is_strict = arguments.pop("strict", None)
-    if not isinstance(is_strict, bool | None):
-        raise _error(f"strict: Invalid value: {is_strict!r}: must be True or False")
+    try:
+        validate_strict(is_strict)
+    except ValueError as error:
+        raise _error(str(error)) from None
     if arguments.get("snapshot") is None:
         arguments.pop("snapshot", None)
     # Any setting or snapshot implies that the test gets a cluster of its own.

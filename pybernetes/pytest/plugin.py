@@ -7,6 +7,7 @@ no stash, no new-style hook wrapper, and no annotation is evaluated.
 
 from __future__ import annotations
 
+import argparse
 import re
 import sys
 from collections.abc import Generator, Iterator
@@ -41,6 +42,20 @@ _versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The Kubernetes versions of --pyb-kubernetes-version."""
 
 
+class _StoreRootlessNetwork(argparse.Action):
+    """Stores --pyb-rootless-network, and notes whether the user has asked for its default."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: object,
+        option_string: str | None = None,
+    ) -> None:
+        setattr(namespace, self.dest, values)
+        namespace.pyb_asks_for_host_network = values == "host"
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Register the command-line options."""
     group = parser.getgroup("pybernetes", "Kubernetes clusters for tests (pybernetes)")
@@ -65,6 +80,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--pyb-rootless-network",
         choices=("host", "isolated"),
         default="host",
+        action=_StoreRootlessNetwork,
         help="network of the shared cluster's pods without root: host (default), or isolated (one"
         " for each pod, with cluster DNS, as with root)",
     )
@@ -91,6 +107,11 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", usage())
     else:
         config.addinivalue_line("markers", "pybernetes: configure the `pyb` fixture")
+    if config.getoption("--pyb-strict") and config.getoption("pyb_asks_for_host_network", False):
+        raise pytest.UsageError(
+            "--pyb-rootless-network=host is not possible with --pyb-strict, whose pods have their"
+            " own networks"
+        )
     _kept_kubeconfigs[config] = []
     _versions[config] = _versions_of(config)
 

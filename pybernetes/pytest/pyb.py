@@ -95,7 +95,8 @@ class Cluster:
 
         As a context manager, the result deletes the namespace on exit.
         """
-        return Pyb(Namespace(self, *self.run(self._new_namespace(name))))
+        access = self.run(self.access())
+        return Pyb(Namespace(self, *self.run(access.create_namespace(name))))
 
     def in_namespace(self, name: str) -> "Pyb":
         """Return a `Pyb` for an existing namespace. Raises NotFound."""
@@ -103,9 +104,6 @@ class Cluster:
         pyb = Pyb(Namespace(self, name))
         pyb.get("namespaces", name)
         return pyb
-
-    async def _new_namespace(self, name: str) -> tuple[str, int]:
-        return await (await self.access()).create_namespace(name)
 
     def settle(self, timeout_s: float | str = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
@@ -230,8 +228,13 @@ class Cluster:
 
     async def _close(self) -> None:
         has_crashed = self._life is not None and self._life.done()
-        if self._end is not None and not has_crashed:
-            await self.event_reader.read_cluster()
+        try:
+            if self._end is not None and not has_crashed:
+                await self.event_reader.read_cluster()
+        finally:
+            await self._stop()
+
+    async def _stop(self) -> None:
         self.is_closed = True
         for started in self.operators:
             self._exit_stack.push_async_callback(started.exit_stack.aclose)  # stops the operator

@@ -6,6 +6,7 @@ from pathlib import Path
 from pybernetes.component.config import checking, option
 from pybernetes.component.options import ComponentOptions
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.unset import UnsetFloat, is_unset
 
 from .core.accounts import ACCOUNTS
 
@@ -33,12 +34,8 @@ ALIASES = {
 
 KUBERNETES_GRACE_S = 50.0
 """kube-controller-manager's --node-monitor-grace-period since 1.32."""
-
-
-class _Unset(float):
-    """A flag's default, which --strict replaces, unlike the same number on the command line."""
-
-    __slots__ = ()
+KUBERNETES_GRACE_SINCE_MINOR = 32
+"""Older releases have the same default as --node-monitor-grace-s."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,9 +53,9 @@ class Config(ComponentOptions):
     )
     concurrent_syncs: int = option(5, "objects that each controller reconciles concurrently")
     node_monitor_grace_s: float = option(
-        _Unset(40.0),
+        UnsetFloat(40.0),
         "seconds without a heartbeat before a node is marked not ready; --strict makes the"
-        " default 50",
+        " default 50 since Kubernetes 1.32",
     )
     node_monitor_period_s: float = option(
         5.0,
@@ -143,8 +140,10 @@ class Config(ComponentOptions):
     @property
     def heartbeat_grace_s(self) -> float:
         """The value of --node-monitor-grace-s, or its default."""
-        is_unset = isinstance(self.node_monitor_grace_s, _Unset)
-        return KUBERNETES_GRACE_S if is_unset and self.strict else float(self.node_monitor_grace_s)
+        has_longer_default = self.strict and self.release.minor >= KUBERNETES_GRACE_SINCE_MINOR
+        if has_longer_default and is_unset(self.node_monitor_grace_s):
+            return KUBERNETES_GRACE_S
+        return float(self.node_monitor_grace_s)
 
     def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.

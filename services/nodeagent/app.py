@@ -187,7 +187,7 @@ async def _open_shared(
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)
-    settings = read_settings(config.config)  # the KubeletConfiguration file of --config
+    settings = read_settings(config.config, strict=config.strict)  # the KubeletConfiguration
     config = with_file_settings(config, settings)
 
     groups = open_groups(config, settings)

@@ -47,7 +47,8 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield new_cluster.with_effect("pods see loopback ClusterIPs")
     if not spec.privileged and rootless_network.failure(spec.run):
         lacks = "pods have no isolation, resource limits, NetworkPolicies or private pod IPs"
-        yield _why_no_namespaces(spec).with_effect(f"{lacks}, and {EARLY_ACCEPT}")
+        kept_volumes = "an image's VOLUME below a mount keeps its files"
+        yield _why_no_namespaces(spec).with_effect(f"{lacks}, {kept_volumes}, and {EARLY_ACCEPT}")
         return
     if no_cgroups := host_isolation.cgroup_restriction():
         yield no_cgroups.with_effect("CPU and memory limits are not enforced")

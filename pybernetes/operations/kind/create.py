@@ -38,7 +38,7 @@ FIELDS_BY_VARIABLE = {
 VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
 """Sets the Kubernetes version if no node image has a version in its tag."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT"
-"""If `true`, the cluster is strict, as with `pybernetes up --strict`."""
+"""If `true` or `1`, the cluster is strict, as with `pybernetes up --strict`."""
 STRICT_VERSION_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
@@ -143,9 +143,9 @@ def spec_fields(
 def _is_strict() -> bool:
     """Return whether the environment asks for a strict cluster. Raises ClusterError."""
     value = os.environ.get(STRICT_VARIABLE) or "false"
-    if value not in ("true", "false"):
+    if value not in ("true", "1", "false", "0"):
         raise ClusterError(f"{STRICT_VARIABLE}: Invalid value: {value!r}: must be true or false")
-    return value == "true"
+    return value in ("true", "1")
 
 
 def _patched_fields(

@@ -34,14 +34,18 @@ FIXED_FIELDS = ("cgroupRoot", "registerNode")
 """The fields that the cluster sets itself, and that a patch cannot change."""
 PATH_FIELDS = ("staticPodPath", "resolvConf")
 """The fields with a path on the node, which must be translated to the host."""
-DEFAULTS: dict[str, Any] = {
+STRICT_DEFAULTS: dict[str, Any] = {
     "apiVersion": API_VERSION,
     "kind": KIND,
     "evictionHard": LOCAL.eviction_hard,
-    "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
     "imageGCHighThresholdPercent": LOCAL.image_gc_high,
 }
-"""The settings of a node without a config file (`LOCAL`) that are not Kubernetes' defaults."""
+"""The settings of a strict node without a config file that are not Kubernetes' defaults."""
+DEFAULTS: dict[str, Any] = {
+    **STRICT_DEFAULTS,
+    "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
+}
+"""The same for a node that is not strict (`LOCAL`)."""
 
 _TYPE_BY_FIELD = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 """The type of each supported field, by its name in the file, such as `maxPods`."""

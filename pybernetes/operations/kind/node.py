@@ -68,9 +68,11 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
 
 def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
     """Apply the fields to the node's KubeletConfiguration. They override the cluster's flags."""
-    from .kubelet import DEFAULTS
+    from .kubelet import DEFAULTS, STRICT_DEFAULTS
 
-    tree = {**(yaml_text.read(config.config) if config.config else DEFAULTS), **fields}
+    defaults = STRICT_DEFAULTS if config.strict else DEFAULTS
+    base = yaml_text.read(config.config) if config.config else defaults
+    tree = {**base, **fields}
     file = Path.cwd() / "run" / f"{config.node_name}-kubelet.json"
     replace_file(file, orjson.dumps(tree))
     settings, _ = settings_of(tree)

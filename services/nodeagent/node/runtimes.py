@@ -85,7 +85,7 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         from ..runtime.cri import runtime as cri
 
         await cri.cleanup(config, clock, end_pods)
-    cgroups = open_groups(config, read_settings(config.config))
+    cgroups = open_groups(config, read_settings(config.config, strict=config.strict))
     await in_thread(cgroups.remove_all)
     # Earlier releases recorded the choice of `--runtime auto` in this file.
     (config.data_dir / LEGACY_CHOICE_FILE).unlink(missing_ok=True)

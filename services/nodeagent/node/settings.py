@@ -26,14 +26,16 @@ LOCAL: Final = Settings(
 Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack. It also rejects
 pods for five minutes after pressure ends, which is an outage when all nodes share a disk.
 """
+LOCAL_STRICT: Final = Settings(eviction_hard=LOCAL.eviction_hard, image_gc_high=LOCAL.image_gc_high)
+"""The settings of a strict node without --config, which keeps the kubelet's five minutes."""
 
 log = get_logger("settings")
 
 
-def read_settings(file: Path | None) -> Settings:
+def read_settings(file: Path | None, *, strict: bool = False) -> Settings:
     """Read the config file, with Kubernetes' defaults for unset fields. Raises ConfigError."""
     if file is None:
-        return LOCAL
+        return LOCAL_STRICT if strict else LOCAL
     try:
         settings, ignored = settings_of(yaml_text.read(file))
     except ValueError as error:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.client.events import EventRecorder
+from pybernetes.client.events import PROGRESS_PREFIX, EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.contracts import forgiven
@@ -50,7 +50,7 @@ class _Departure(NamedTuple):
 class FailureEvents:
     """Turns failures into events. `run` is its task."""
 
-    name = "failure events"
+    name = f"{PROGRESS_PREFIX}failed connections"
     """Identifies this object in `Progress`, the registry of the process's pending work."""
 
     def __init__(
@@ -71,10 +71,10 @@ class FailureEvents:
 
     def left(self) -> Iterator[str]:
         """Tell `Progress` about the first events that are not recorded yet."""
-        yield from (f"of {service}" for service in self._tallies.unreported_services())
+        yield from (f"Service {service}" for service in self._tallies.unreported_services())
         for departure in (*self._departures, *self._being_tested):
             if departure.balancer.served_count > departure.served_count:
-                yield f"of {departure.old_route.service}"
+                yield f"Service {departure.old_route.service}"
 
     def record(self, failure: Failure) -> None:
         """Count a failure."""

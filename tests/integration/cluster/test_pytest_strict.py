@@ -76,6 +76,29 @@ def test_factory(pyb_factory):
             record(pyb, f"number {number}")
 """
 
+SNAPSHOT = """
+import pytest
+from test_events import record
+
+@pytest.fixture(scope="module")
+def prepared(pyb_factory):
+    with pyb_factory(nodes=0, runtime="fake", strict=False) as cluster:
+        pyb = cluster.in_namespace("default")
+        record(pyb, "inherited")
+        return pyb.snapshot()
+
+@pytest.mark.pybernetes(snapshot="prepared")
+@pytest.mark.parametrize("number", [1, 2])
+def test_copy(pyb, number):
+    record(pyb, f"own {number}")
+
+def test_lost_kubeconfig(pyb_factory):
+    cluster = pyb_factory(nodes=0, runtime="fake")
+    cluster.kubeconfig.unlink()
+    cluster.close()
+    assert cluster.is_closed
+"""
+
 DEAF_REPLICA = """
 import contextlib, subprocess, sys, urllib.request
 import pytest
@@ -149,6 +172,21 @@ def test_the_summary_lists_each_tests_events_once_and_no_test_fails(pytester, op
         "=* 4 passed*",
     ]
     run.stdout.fnmatch_lines(expected, consecutive=True)
+
+
+def test_a_snapshots_events_are_listed_once_and_unreadable_events_fail_no_test(pytester):
+    pytester.makepyfile(test_events=EVENTS, test_it=SNAPSHOT)
+    run = pytester.runpytest_subprocess("--pyb-strict", "test_it.py")
+    run.assert_outcomes(passed=3)
+    messages = sorted(line.strip() for line in run.stdout.lines if line.startswith("  "))
+    assert messages == ["inherited", "own 1", "own 2"]
+    run.stdout.fnmatch_lines(["Not strict: *snapshot*", "*kubeconfig: cannot read the events: *"])
+
+
+def test_the_option_refuses_the_hosts_network(pytester):
+    run = pytester.runpytest_subprocess("--pyb-strict", "--pyb-rootless-network=host")
+    assert run.ret == pytest.ExitCode.USAGE_ERROR
+    run.stderr.fnmatch_lines(["*--pyb-rootless-network=host is not possible with --pyb-strict*"])
 
 
 @pytest.mark.needs("busybox", "user-namespaces")

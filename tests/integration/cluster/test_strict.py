@@ -35,7 +35,7 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
     assert all(". Fix: " in line for line in limits(output))
     assert "from the host" in checks(as_user("pybernetes doctor --json"))["connect"]["message"]
     assert "Strict:       yes" in as_user("pybernetes status").stdout
-    assert as_user("pybernetes list").stdout.split()[-1] == "yes"
+    assert json.loads(as_user("pybernetes list --json").stdout)[0]["strict"]
     assert "--no-strict: this cluster is running with --strict; run" in refused("--no-strict")
     assert "--images never is not possible in a strict cluster" in refused("--images never")
 

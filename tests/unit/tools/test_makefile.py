@@ -38,7 +38,13 @@ def test_only_the_user_or_a_new_demo_cluster_sets_the_number_of_stores(
 
 @pytest.mark.parametrize(
     ("arguments", "flags"),
-    [("up", []), ("demo STRICT=1", ["--strict"]), ("up STRICT=0", ["--no-strict"])],
+    [
+        ("up", []),
+        ("demo STRICT=1", ["--strict"]),
+        ("up STRICT=0", ["--no-strict"]),
+        ("up STRICT=true", ["--strict"]),
+        ("up STRICT=false", ["--no-strict"]),
+    ],
 )
 def test_strict_is_passed_only_if_it_is_set(arguments: str, flags: list[str]) -> None:
     env = {"PATH": os.environ["PATH"]}

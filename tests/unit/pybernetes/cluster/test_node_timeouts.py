@@ -32,6 +32,12 @@ def test_only_a_strict_cluster_has_the_timeouts_of_kubernetes(tmp_path, strict, 
     assert timeouts(spec_of(tmp_path, strict=strict), {}) == expected
 
 
+@pytest.mark.parametrize(("version", "grace_s"), [("1.31", 40), ("1.32", 50)])
+def test_a_strict_cluster_has_the_grace_period_of_its_release(tmp_path, version, grace_s):
+    spec = replace(spec_of(tmp_path, strict=True), kubernetes_version=version)
+    assert timeouts(spec, {}) == (grace_s, 300)
+
+
 def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
     spec = spec_of(tmp_path, strict=True)
     environ = dict(zip(VARIABLES, ("40", "3"), strict=True))

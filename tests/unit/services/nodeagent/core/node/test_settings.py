@@ -135,3 +135,11 @@ def test_flags_override_the_file_which_overrides_the_defaults() -> None:
         register_node=False,
     )
     assert with_file_settings(Config(), Settings()) == Config()
+
+
+def test_a_strict_node_keeps_a_pressure_condition_as_long_as_a_kubelet():
+    default = read_settings(None)
+    strict = read_settings(None, strict=True)
+    assert default.eviction_pressure_transition_period == 5
+    assert strict.eviction_pressure_transition_period == 300
+    assert strict.thresholds() == default.thresholds()
