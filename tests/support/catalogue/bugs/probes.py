@@ -83,7 +83,7 @@ def scale_up_without_readiness_probe(app: Application) -> None:
     """,
     symptom="requests failed",
 )
-def release_crashes_after_three_seconds(app: Application) -> None:
+def release_crashes_soon_after_its_start(app: Application) -> None:
     """Without a readiness probe, a rollout replaces working pods with ones that will crash."""
     app.wait_serving("web", replicas=2)
     with app.expect_no_failed_request("web"):
@@ -92,7 +92,7 @@ def release_crashes_after_three_seconds(app: Application) -> None:
             metadata: {name: web}
             spec:
               template:
-                spec: {containers: [{name: main, command: [sh, -c, "sleep 3; exit 1"]}]}
+                spec: {containers: [{name: main, command: [sh, -c, "sleep 15; exit 1"]}]}
         """)
         app.wait_until(lambda: any(map(pod_states.restart_count, app.pods("web"))))
         time.sleep(5)
