@@ -134,7 +134,10 @@ def _cause(failure: Failure, current_slices: Sequence[EndpointSlice]) -> str:
     address, port = failure.backend
     is_refused = failure.error_number == errno.ECONNREFUSED
     symptom = f"refuses port {port}" if is_refused else f"does not answer on port {port}"
-    pod = pod_name(find_endpoint(failure.route.slices, failure.backend))
+    listed = find_endpoint(failure.route.slices, failure.backend)
+    if listed is None:  # a UDP flow can outlast its endpoint
+        return f"endpoint {address} has left the Service, and {symptom}."
+    pod = pod_name(listed)
     if not pod:
         return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
     endpoint = find_endpoint(current_slices, failure.backend)

@@ -152,7 +152,7 @@ class Dialer:
         self.cancel(dial)
         # The destinations of the egress relay are not Services' backends. Nothing would ever
         # remove them from the outliers.
-        if error_number not in _LOCAL_ERRNOS and dial.balancer.route.service:
+        if error_number not in _LOCAL_ERRNOS and dial.route.service:
             self._outliers.record_failure(backend, self._loop.time())
             if len(dial.tried) == 1 and not _is_merely_busy(dial, error_number):
                 dial.first_error = error_number
@@ -178,7 +178,7 @@ class Dialer:
     def _report(self, dial: Dial, backend: Backend, error_number: int, *, is_hidden: bool) -> None:
         if not dial.is_reported:
             dial.is_reported = True
-            failure = Failure(dial.balancer.route, backend, error_number, is_hidden)
+            failure = Failure(dial.route, backend, error_number, is_hidden)
             self._owner.report_failure(failure)
 
     def _check_deadlines(self) -> None:

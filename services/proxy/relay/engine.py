@@ -239,7 +239,7 @@ class Engine:
                 if dial.is_connected:
                     self._pair(dial)
             elif (balancer := listener.balancer_of(sock)) is not None:
-                self._dialer.connect(Dial(listener, balancer, address[0], client))
+                self._dialer.connect(Dial(listener, balancer, balancer.route, address[0], client))
             else:
                 self._streams.reset(client)
 

@@ -178,7 +178,7 @@ class Handshakes:
         if len(self._dials) >= HELD_MAX:
             self._dialer.cancel(self._dials.pop(next(iter(self._dials))))
         client_ip, _ = syn.client
-        dial = Dial(listener, balancer, client_ip, syn=syn)
+        dial = Dial(listener, balancer, balancer.route, client_ip, syn=syn)
         self._dials[listener, syn.client] = dial
         self._dialer.connect(dial)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from ..core.balancer import Balancer
-from ..core.table import Backend
+from ..core.table import Backend, Route
 from .packets import Address, Syn
 from .pipes import Pipe
 
@@ -69,6 +69,7 @@ class Dial(Struct, eq=False):
 
     listener: Listener
     balancer: Balancer
+    route: Route  # the balancer's at the start, which still lists a backend that leaves meanwhile
     client_ip: str
     client: Side | None = None  # None while the client's SYN is held
     syn: Syn | None = None
