@@ -1,6 +1,7 @@
 """Builds scheduler profiles from the configuration, and loads out-of-tree plugins."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -32,9 +33,10 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         named_settings = msgspec.structs.replace(profile_settings, scheduler_name=name)
         try:
             plugins = dict(_load_out_of_tree(named_settings))
-            profiles.append(profile_of(cluster, named_settings, plugins, ignored_resources))
+            profile = profile_of(cluster, named_settings, plugins, ignored_resources)
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
+        profiles.append(replace(profile, is_strict=config.strict))
     return tuple(profiles)
 
 

@@ -11,16 +11,27 @@ from collections.abc import Mapping
 from .cluster import Cluster
 from .framework import PodInfo, Profile, Rejection
 from .nominations import Nominations
+from .plugins.node_affinity import check_preferences
 from .schedule import Assigned, Unschedulable, schedule
 
 
 def decide(
     pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations, rng: random.Random
 ) -> Assigned | Unschedulable:
-    """Choose a node, preferring the pod's nominated node if the pod fits there.
+    """Choose a node, preferring the pod's nominated node if the pod fits there. Raises PluginError.
 
     Kubernetes: `schedulePod`, `evaluateNominatedNode`.
     """
+    decision = _choose_node(pod, profile, cluster, nominations, rng)
+    # Kubernetes parses the preferences only if it has to score, and it never scores a single node.
+    if profile.is_strict and isinstance(decision, Assigned) and len(decision.totals) > 1:
+        check_preferences(pod, profile)
+    return decision
+
+
+def _choose_node(
+    pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations, rng: random.Random
+) -> Assigned | Unschedulable:
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 

@@ -4,16 +4,19 @@ A `Rejection` with `is_final` cannot be resolved by preempting pods. A rejected 
 one of the cluster changes in `wakes_on`.
 
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
-Differs: a preferred term with an invalid value does not fail the pod's scheduling attempt.
+Differs: only in a strict cluster does a preferred term with an invalid value fail the pod's
+scheduling attempt.
 """
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 
 from pybernetes.api.core_v1 import NodeAffinity as NodeAffinitySpec
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import NodeSelectorRequirement, Pod
+from pybernetes.machinery.names import label_value
 from pybernetes.rules.node_selectors import affinity_selects, pod_selects
 
-from ..framework import Change, NodeInfo, PodInfo, Profile, Rejection, scaled
+from ..framework import Change, NodeInfo, PluginError, PodInfo, Profile, Rejection, scaled
 from ..selectors import matches
 from ..settings.arguments import NodeAffinityArgs
 
@@ -78,6 +81,37 @@ class NodeAffinity:
 
 def affinity_of(pod: Pod) -> NodeAffinitySpec | None:
     return pod.spec.affinity.node_affinity if pod.spec.affinity is not None else None
+
+
+def check_preferences(pod: PodInfo, profile: Profile) -> None:
+    """Raise PluginError for the first invalid value in a pod's preferred node affinity.
+
+    The API server accepts such values. Kubernetes: `NodeAffinity.PreScore`.
+    """
+    affinity = affinity_of(pod.pod)
+    if affinity is None or not any(plugin.name == NAME for plugin, _ in profile.scores):
+        return
+    terms = affinity.preferred_during_scheduling_ignored_during_execution
+    for term_index, term in enumerate(terms):
+        for index, requirement in enumerate(term.preference.match_expressions):
+            if error := next(_value_errors(requirement), ""):
+                path = f"[{term_index}].matchExpressions[{index}]"
+                raise PluginError(f'running PreScore plugin "{NAME}": {path}.{error}')
+
+
+def _value_errors(requirement: NodeSelectorRequirement) -> Iterator[str]:
+    """Yield the field errors of a requirement's values. Kubernetes: `labels.NewRequirement`."""
+    for index, value in enumerate(requirement.values):
+        invalid = f'Invalid value: "{value}"'
+        if requirement.operator in ("Gt", "Lt") and not _is_int64(value):
+            rule = "for 'Gt', 'Lt' operators, the value must be an integer"
+            yield f"values[{index}]: {invalid}: {rule}"
+        if rules := "; ".join(label_value(value)):
+            yield f"values[{index}][{requirement.key}]: {invalid}: {rules}"
+
+
+def _is_int64(text: str) -> bool:
+    return bool(re.fullmatch(r"[-+]?[0-9]{1,19}", text)) and int(text) < 1 << 63
 
 
 def restricts_nodes(pod: PodInfo) -> bool:
