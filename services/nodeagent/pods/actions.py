@@ -26,7 +26,7 @@ from ..core.images.pull_secrets import logins_of
 from ..core.node.features import as_supported
 from ..core.node.settings import SYNC_FREQUENCY_S
 from ..core.pods import environment as env
-from ..core.pods import forgiven
+from ..core.pods import forgiven, reboot
 from ..core.pods.capabilities import as_in_containerd
 from ..core.pods.events import field_path_of
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
@@ -101,7 +101,8 @@ class PodActions:
         observed = await self.runtime.inspect(pod.metadata.uid)
         if self.simulator is not None:  # simulated containers outlast a reboot
             return observed
-        return termination.correct_for_reboot(self.pod_dir(pod), pod, observed)
+        corrected = termination.correct_for_reboot(self.pod_dir(pod), pod, observed)
+        return reboot.as_in_containerd(corrected) if self.config.strict else corrected
 
     async def create_sandbox(self, pod: Pod) -> None:
         """Create the pod's devices, cgroup and network. Raises StartError or Rejected.

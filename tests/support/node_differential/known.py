@@ -37,6 +37,8 @@ def _reboot(ours: State, reference: State) -> list[str]:
         key for key, value in reference.items() if value == "Unknown" and key.endswith("reason")
     ]
     for key in lost:
+        if ours.get(key) == "Unknown":  # a strict node has containerd's values
+            continue
         code = key.replace(".reason", ".exitCode")
         reference[key] = "ContainerStatusUnknown"
         reference[code] = {255: 137}.get(reference[code], reference[code])

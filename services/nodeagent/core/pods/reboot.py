@@ -21,6 +21,9 @@ from .restarts import should_restart
 
 LOST: Final = "The container could not be located after the node restarted"
 INTERRUPTED: Final = "The node shut down, and the container exited with code 0 on its stop signal"
+# The reason and exit code of a run that has ended while containerd was down. Source: containerd.
+CONTAINERD_UNKNOWN: Final = "Unknown"
+CONTAINERD_UNKNOWN_CODE: Final = 255
 
 
 def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
@@ -37,6 +40,20 @@ def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
 def as_interrupted(run: ContainerRun) -> ContainerRun:
     """Return a run as failed: it exited with 0 only because a shutdown told it to stop."""
     return replace(run, exit_code=UNKNOWN_CODE, reason=UNKNOWN, message=INTERRUPTED)
+
+
+def as_in_containerd(observed: Observed) -> Observed:
+    """Return a pod's state with containerd's exit code and reason for the runs that a reboot ended.
+
+    A lost run stays as it is, because the kubelet too reports `UNKNOWN` for it.
+    """
+    runs = [
+        replace(run, exit_code=CONTAINERD_UNKNOWN_CODE, reason=CONTAINERD_UNKNOWN)
+        for history in observed.runs.values()
+        for run in history
+        if run.reason == UNKNOWN and not run.is_lost
+    ]
+    return observed.with_runs(runs) if runs else observed
 
 
 def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:

@@ -23,8 +23,9 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.pods.plan import StartContainer
 from pybernetes.services.nodeagent.node.runtimes import create_runtime
+from pybernetes.services.nodeagent.pods import termination
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
-from pybernetes.services.nodeagent.runtime.protocol import SandboxConfig
+from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from pybernetes.services.nodeagent.runtime.sandbox_files import SandboxFiles
 from pybernetes.services.nodeagent.volumes.files import unmount_all
 from pybernetes.services.nodeagent.volumes.sources import Sources
@@ -133,3 +134,21 @@ async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
             reader.forget("u")
             informers.drop(services)
     assert [each.attempt for each in (await runtime.inspect("u")).running()] == [1]
+
+
+@pytest.mark.parametrize(
+    ("strict", "expected"), [(False, (137, "ContainerStatusUnknown")), (True, (255, "Unknown"))]
+)
+async def test_a_strict_node_reports_a_reboot_as_containerd_does(tmp_path, strict, expected):
+    config = replace(one_node.config(tmp_path, "127.99", "fake"), strict=strict)
+    runtime = await create_runtime(config, SystemClock())
+    await runtime.start(lambda _uid: None)
+    actions = one_node.actions(config, runtime)
+    pod = msgspec.convert(pod_tree(uid="u", restartPolicy="Never"), Pod)
+    await runtime.create_sandbox(SandboxConfig(uid="u", name="", namespace="", hostname="", ip=""))
+    name = pod.spec.containers[0].name
+    await runtime.start_container("u", ContainerConfig(name=name, attempt=0, image="app"))
+    termination.mark_interrupted(actions.pod_dir(pod), (await actions.observe(pod)).running())
+    runtime.exit("u", name, 0)
+    run = (await actions.observe(pod)).newest(name)
+    assert (run.exit_code, run.reason) == expected
