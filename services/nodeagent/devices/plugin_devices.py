@@ -1,6 +1,7 @@
 """The device manager: the devices of device plugins, and the containers that have them.
 
-Differs: a pod whose plugin is disconnected waits for it; the kubelet rejects such a pod.
+Differs: a pod whose plugin is disconnected waits for it. A strict node, like the kubelet, rejects
+such a pod.
 Source: kubelet, pkg/kubelet/cm/devicemanager.
 """
 
@@ -113,6 +114,20 @@ class PluginDevices:
             is_listed = state.plugin is not None or bool(state.devices)
             healthy = state.healthy() if is_listed else assigned.ids
             yield assigned.container, allocation.health(assigned, healthy)
+
+    def require_plugins(self, pod: Pod) -> None:
+        """Raise Rejected if a kubelet would not admit a pod, because a plugin is disconnected.
+
+        Kubernetes: `devicesToAllocate`.
+        """
+        has_devices = pod.metadata.uid in self._allocations
+        for request in allocation.requests(pod, self._resources):
+            state = self._resources[request.resource]
+            # A kubelet admits a pod once, and again after its own restart, which empties `devices`.
+            is_admitted = has_devices and bool(state.devices)
+            if state.plugin is None and not is_admitted:
+                cause = "no healthy devices present; cannot allocate unhealthy devices"
+                raise Rejected(_rejection_message(f"{cause} {request.resource}"))
 
     async def allocate(self, pod: Pod) -> None:
         """Give all containers of a pod their devices, or none.

@@ -127,9 +127,11 @@ class PodDevices:
             all_statuses += statuses(pod, claims, self._health)
         return all_statuses
 
-    async def allocate(self, pod: Pod) -> None:
+    async def allocate(self, pod: Pod, *, is_strict: bool = False) -> None:
         """Allocate device plugin devices to a pod. Raises Rejected or StartError."""
         if self.plugins.devices:
+            if is_strict:
+                self.plugins.devices.require_plugins(pod)
             await self.plugins.devices.allocate(pod)
 
     async def prepare(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:

@@ -112,7 +112,7 @@ class PodActions:
         uid = pod.metadata.uid
         spec = pod.spec
         await placement.check_node(pod, self.config, self.references)
-        await self.devices.allocate(pod)
+        await self.devices.allocate(pod, is_strict=self.config.strict)
         try:
             await self.devices.prepare(pod)
         except env.ConfigError as error:

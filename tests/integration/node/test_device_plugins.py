@@ -208,6 +208,26 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
             assert await agent.allocate("web", gpu_container(1), inits=inits) == edits
 
 
+async def test_a_strict_node_rejects_a_pod_whose_plugin_is_disconnected(tmp_path: Path) -> None:
+    def check(agent: Agent, uid: str) -> None:
+        pod = builders.pod(uid, uid=uid, containers=[gpu_container(1)])
+        agent.socket.devices.require_plugins(pod)
+
+    refusal = f"no healthy devices present; cannot allocate unhealthy devices {GPU}"
+    async with running(tmp_path) as agent:
+        async with registered(tmp_path):
+            await agent.wait_for_counts(3, 3)
+            check(agent, "web")
+            await agent.allocate("web", gpu_container(1))
+        await agent.wait_for_counts(3, 0)
+        check(agent, "web")  # it has been admitted
+        with pytest.raises(Rejected, match=refusal):
+            check(agent, "db")
+    async with running(tmp_path) as agent:
+        with pytest.raises(Rejected, match=refusal):
+            check(agent, "web")
+
+
 async def test_failed_allocate_releases_the_devices_of_the_pod(tmp_path: Path) -> None:
     async with running(tmp_path) as agent, registered(tmp_path) as plugin:
         plugin.lists.put_nowait(dict.fromkeys(("good", "broken"), "Healthy"))
