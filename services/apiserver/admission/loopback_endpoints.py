@@ -36,9 +36,12 @@ No pod has such an address, whatever its status claims.
 
 
 class LoopbackEndpoints:
-    """Refuses new loopback addresses. Not used in rootless clusters, where every pod has one."""
+    """Refuses new loopback addresses. A rootless cluster uses it only if it is strict."""
 
     name = "LoopbackEndpoints"
+
+    def __init__(self, *, is_rootless: bool = False) -> None:
+        self._is_rootless = is_rootless
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match creates and updates of Endpoints and EndpointSlices."""
@@ -50,10 +53,15 @@ class LoopbackEndpoints:
         if user is None or user.name in _UNRESTRICTED:
             return
         is_pod_controller = user.name in _POD_CONTROLLERS
+        if self._is_rootless and is_pod_controller:
+            return
+        # In a rootless cluster, anyone may list pods and nodes, whose addresses are in 127/8.
+        allows_cluster_addresses = is_pod_controller or self._is_rootless
         loopback_addresses = [
             (path, address)
             for path, address in _addresses(attributes.new)
-            if ips.is_loopback(address) and (not is_pod_controller or ips.parse(address) in _HOST)
+            if ips.is_loopback(address)
+            and (not allows_cluster_addresses or ips.parse(address) in _HOST)
         ]
         if not loopback_addresses:
             return

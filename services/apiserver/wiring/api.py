@@ -75,6 +75,7 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
         is_rootless=config.rootless or ip_network(config.service_cidrs[0]).is_loopback,
+        is_strict=config.strict,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(base.served, registry, name),
         webhooks=webhook_settings,
