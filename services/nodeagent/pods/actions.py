@@ -44,7 +44,9 @@ from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, should_resta
 from ..core.pods.security import Security, is_privileged, security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
+from ..core.volumes.contents import used_volumes
 from ..core.volumes.ephemeral import all_containers, target_of
+from ..core.volumes.pvc import annotated_groups
 from ..devices.pods import PodDevices
 from ..host import log_links
 from ..runtime.protocol import (
@@ -261,6 +263,7 @@ class PodActions:
             await in_thread(mount_points.create, nested_points)
         command, arguments = env.command(container, variables)
         identity = identity_of(pod, container)
+        volume_groups = annotated_groups(pod, used_volumes(pod), references)
         effective = with_effective_resources(pod)
         return replace(
             self._image_config(pod, container, references),
@@ -275,7 +278,7 @@ class PodActions:
             annotations=edits.annotations,
             user=identity.user,
             group=identity.group,
-            groups=[*identity.groups, *edits.groups],
+            groups=[*identity.groups, *volume_groups, *edits.groups],
             strict_groups=has_strict_groups(pod),
             runs_once=not should_restart(container, pod.spec.restart_policy, UNKNOWN_CODE),
             tty=container.tty,

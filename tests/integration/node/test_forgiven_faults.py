@@ -157,6 +157,31 @@ async def test_a_pv_of_another_node(tmp_path, strict):
             assert (await node.ended("faulty")).exit_code == 0
 
 
+async def test_a_default_node_too_grants_the_group_in_a_pvs_annotation(tmp_path):
+    pv = {
+        "metadata": {"name": "disk", "annotations": {"pv.beta.kubernetes.io/gid": "1234"}},
+        "spec": {
+            "claimRef": {"namespace": "default", "name": "data", "uid": "claim"},
+            "hostPath": {"path": str(tmp_path / "disk"), "type": "DirectoryOrCreate"},
+        },
+    }
+    claim = {
+        "metadata": {"name": "data", "namespace": "default", "uid": "claim"},
+        "spec": {"volumeName": "disk"},
+        "status": {"phase": "Bound"},
+    }
+    async with node_with_box(tmp_path, strict=False) as node:
+        node.api.put(PersistentVolume, pv)
+        node.api.put(PersistentVolumeClaim, claim)
+        mounts = [{"name": "data", "mountPath": "/mnt"}]
+        node.run(
+            "member",
+            containers=box("id -G | grep -w 1234", volumeMounts=mounts),
+            volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        )
+        assert (await node.ended("member")).exit_code == 0
+
+
 @IN_BOTH_MODES
 async def test_a_pod_that_a_scheduler_has_bound_to_the_wrong_node(tmp_path, strict):
     async with node_with_box(tmp_path, strict=strict) as node:

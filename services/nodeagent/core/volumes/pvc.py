@@ -6,7 +6,8 @@ volume's name, and `volume` is the PV's name. `References` holds the PVCs and PV
 Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pybernetes.api.core_v1 import (
@@ -24,6 +25,24 @@ from pybernetes.rules.node_selectors import matches
 
 from ..pods.environment import NotMounted, References
 from .kinds import Csi, Host, Local, Remote
+
+GID_ANNOTATION = "pv.beta.kubernetes.io/gid"
+GID_MAX = (1 << 31) - 1
+
+
+def annotated_groups(pod: Pod, mounted: Iterable[Volume], references: References) -> list[int]:
+    """Return the supplemental groups that the annotations of a pod's mounted PVs grant.
+
+    A value that is not a group ID is ignored. Kubernetes: `GetExtraSupplementalGroupsForPod`.
+    """
+    groups = set()
+    for volume in mounted:
+        pvc = references.claims.get(volumes.claim_name(pod, volume))
+        pv = references.persistent_volumes.get(pvc.spec.volume_name) if pvc else None
+        text = pv.metadata.annotations.get(GID_ANNOTATION, "") if pv else ""
+        if re.fullmatch(r"\+?[0-9]{1,19}", text) and int(text) <= GID_MAX:
+            groups.add(int(text))
+    return sorted(groups)
 
 
 def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Local | Remote | Csi:

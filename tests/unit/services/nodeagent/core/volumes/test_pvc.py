@@ -16,6 +16,7 @@ from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.csi import applies_fs_group
 from pybernetes.services.nodeagent.core.volumes.kinds import Csi, Host, Local, Remote
 from pybernetes.services.nodeagent.core.volumes.mounts import mounts
+from pybernetes.services.nodeagent.core.volumes.pvc import GID_ANNOTATION, annotated_groups
 from pybernetes.services.nodeagent.volumes import files as volumes
 from tests.support import builders
 
@@ -156,3 +157,14 @@ def test_pvc_directory_is_accessible_to_containers_but_not_host_users(tmp_path: 
     path = tmp_path / "local-volumes" / "pv"
     volumes.prepare(tmp_path / "pod", contents(pod(), references(path), "", ""), owners=REAL_OWNERS)
     assert [each.stat().st_mode & 0o777 for each in (path.parent, path)] == [0o700, 0o777]
+
+
+@pytest.mark.parametrize(
+    ("text", "groups"), [("1234", [1234]), ("", []), ("staff", []), ("-1", []), ("4294967296", [])]
+)
+def test_the_gid_annotation_of_a_mounted_pv_is_a_group(text: str, groups: list[int]) -> None:
+    tree = {"metadata": {"name": "pv", "annotations": {GID_ANNOTATION: text}}}
+    pvs = {"pv": msgspec.convert(tree, PersistentVolume)}
+    found = References(claims=references().claims, persistent_volumes=pvs)
+    assert annotated_groups(pod(), pod().spec.volumes, found) == groups
+    assert annotated_groups(pod(), (), found) == []
