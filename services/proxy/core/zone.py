@@ -6,8 +6,8 @@ format of DNS, and an address in `bytes` is packed. The *apex* is the zone's own
 `RecordSets` maps each record type of one name to an `Answer`: the records, and any for the
 additional section. `wire.record` encodes a record without its name, so `name + record` is complete.
 
-Differs: namespaces are not watched. `<namespace>.svc` exists only while it has a Service, and pod
-names resolve in any namespace.
+Differs: only a strict cluster watches namespaces. In another, `<namespace>.svc` exists only while
+it has a Service, and pod names resolve in any namespace.
 """
 
 import struct
@@ -71,6 +71,8 @@ class Zone:
         """
         self.target_of: Callable[[bytes], Target] | None = None
         """Applies users' rules, if there are any. Raises ValueError."""
+        self._has_namespace: Callable[[str], bool] | None = None
+        """Whether a namespace exists; None if that is not known."""
         self._ttl_s = ttl_s
         self._domain = domain.rstrip(".")
         self._apex = wire.encode_name(domain)
@@ -136,6 +138,11 @@ class Zone:
         self.target_of = target_of
         self.responses.clear()
 
+    def update_namespaces(self, has_namespace: Callable[[str], bool]) -> None:
+        """Replace the test for existing namespaces. Call this again whenever its results change."""
+        self._has_namespace = has_namespace
+        self.responses.clear()
+
     def lookup(self, name: bytes) -> RecordSets | Missing:
         """Return the records of a lower-case wire name; empty if it exists without any."""
         labels = wire.labels_of(name)
@@ -154,12 +161,19 @@ class Zone:
                 return self._service_records((namespace, service)).get(name, Missing.NO_NAME)
             case [namespace, "svc"] if namespace in self._service_counts:
                 return {}
+            case [namespace, "svc"] if self._has_namespace and self._has_namespace(namespace):
+                return {}
+            case [*_, namespace, "pod"] if self._lacks_namespace(namespace):
+                return Missing.NO_NAME
             case [_, "pod"]:
                 return {}
             case [dashed, _, "pod"]:  # such as 10-244-0-5.default.pod
                 address = packed(dashed.replace("-", ".")) or packed(dashed.replace("-", ":"))
                 return address_records([address], self._ttl_s) if address else Missing.NO_NAME
         return self._static_records.get(name, Missing.NO_NAME)
+
+    def _lacks_namespace(self, name: str) -> bool:
+        return self._has_namespace is not None and not self._has_namespace(name)
 
     def _service_records(self, key: Key) -> dict[bytes, RecordSets]:
         """Return the names of a Service with their records, and build them on first use."""

@@ -16,9 +16,9 @@ from contextlib import ExitStack
 from functools import partial
 from typing import cast
 
-from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.api.core_v1 import ConfigMap, Namespace
 from pybernetes.client.events import EventRecorder
-from pybernetes.client.informer import Informers
+from pybernetes.client.informer import Informer, Informers
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import USE_FULL
@@ -78,7 +78,20 @@ def configure_dns(
 
     # This task starts before the server, so that saved settings apply to the first queries too.
     tasks.create_task(configure(), name="dns-config")
+    if config.strict:
+        tasks.create_task(_follow_namespaces(informers.of(Namespace), zone), name="dns-namespaces")
     return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
+
+
+async def _follow_namespaces(namespaces: Informer[Namespace], zone: Zone) -> None:
+    """Tell the zone which namespaces exist, once they are all known."""
+
+    def has_namespace(name: str) -> bool:
+        return namespaces.get("", name) is not None
+
+    await namespaces.synced.wait()
+    zone.update_namespaces(has_namespace)
+    namespaces.add_handler(lambda _old, _new: zone.update_namespaces(has_namespace))
 
 
 def outside_dns(

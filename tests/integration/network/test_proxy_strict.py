@@ -5,10 +5,11 @@ import random
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 
-from pybernetes.api.core_v1 import Event
+from pybernetes.api.core_v1 import Event, Namespace
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
@@ -164,6 +165,18 @@ async def test_a_strict_proxy_routes_a_second_change_only_after_its_sync_period(
             shop.put_endpoints(pod)
             await shop.wait_for(pod)
         assert loop.time() - started_s >= 2 * MIN_SYNC_PERIOD_S
+
+
+async def test_a_strict_proxy_resolves_a_pod_name_only_in_an_existing_namespace(tmp_path) -> None:
+    async with running_shop(tmp_path, "--strict") as shop:
+
+        async def resolves_to(*addresses: str) -> bool:
+            name = "10-244-0-5.new.pod.cluster.local"
+            return await asyncio.to_thread(shop.proxy.resolve, name) == [*addresses]
+
+        await eventually(resolves_to)
+        shop.fake.put(Namespace, {"metadata": {"name": "new"}})
+        await eventually(partial(resolves_to, "10.244.0.5"))
 
 
 async def test_a_strict_proxy_serves_its_saved_table_at_once_after_a_kill(tmp_path) -> None:

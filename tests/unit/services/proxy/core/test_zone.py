@@ -192,6 +192,16 @@ def test_dashed_pod_ip_name_resolves() -> None:
     assert answers(DATABASE, "10-244-3-4.shop.pod.cluster.local") == ["10.244.3.4"]
 
 
+def test_a_zone_that_knows_the_namespaces_has_names_only_in_those() -> None:
+    dns_zone = zone(service("web"))
+    dns_zone.update_namespaces({"shop", "empty"}.__contains__)
+    assert answers(dns_zone, "10-244-3-4.empty.pod.cluster.local") == ["10.244.3.4"]
+    for name in ("10-244-3-4.nowhere.pod", "nowhere.pod", "nowhere.svc"):
+        assert negative_rcode(dns_zone, f"{name}.cluster.local") == "NXDOMAIN"
+    for name in ("empty.pod", "empty.svc", "pod"):
+        assert negative_rcode(dns_zone, f"{name}.cluster.local") == "NOERROR"
+
+
 def test_service_and_pod_ips_have_ptr_records() -> None:
     assert answers(DATABASE, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]
     names = answers(DATABASE, "6.1.244.10.in-addr.arpa", "PTR")
