@@ -20,7 +20,7 @@ from ..core import request_notes, trees
 from ..core.admission.invocations import Invocation
 from ..core.admission.matching import NAMESPACES as NAMESPACES_GROUP_RESOURCE
 from ..core.admission.matching import RequestTarget, in_namespace, namespace_labels
-from ..core.webhooks import reviews
+from ..core.webhooks import replies, reviews
 from ..core.webhooks.hooks import Hook
 from ..core.webhooks.outcomes import Outcome
 from ..core.webhooks.reviews import Verdict
@@ -174,6 +174,8 @@ class WebhookCalls:
         except ApiError as error:
             raise _CallError(f"failed to call webhook: {error}", error.http_code) from None
         try:
+            if self._settings.is_strict:
+                replies.check_echo(response, reviews.KIND)
             verdict = reviews.verdict(version, uid, response, is_mutating=self._stage == ADMIT)
         except ValueError as error:
             raise _CallError(f"received invalid webhook response: {error}") from None

@@ -64,6 +64,7 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
         ids=base.ids,
         authorizers=lambda: authorizers,
         record=record_webhook_call,
+        is_strict=config.strict,
     )
     rbac = Rbac(base.caches)
     authorizers = authorizers_of(

@@ -46,6 +46,14 @@ def failed(subject: str, problem: str) -> Unexplained:
     return Unexplained(f"conversion webhook for {subject} failed: {problem}")
 
 
+def check_echo(response_review: Json, subject: str) -> None:
+    """Raise Unexplained if a response repeats the request with a field of the wrong type."""
+    try:
+        replies.check_echo(response_review, _KIND)
+    except ValueError as error:
+        raise failed(subject, str(error)) from None
+
+
 def converted(
     request_review: Json, response_review: Json, subject: str, *, is_list: bool = False
 ) -> list[Json]:

@@ -51,6 +51,25 @@ _REVIEWS: Final[dict[str, tuple[str, Json]]] = {
 }
 """For each kind of review, its apiVersion and its fields."""
 _TYPE: Final = {"kind": str, "apiVersion": str}
+_KIND: Final = {"group": str, "version": str, "kind": str}
+_RESOURCE: Final = {"group": str, "version": str, "resource": str}
+_REQUESTS: Final = {
+    "AdmissionReview": {
+        "uid": str,
+        "kind": _KIND,
+        "resource": _RESOURCE,
+        "subResource": str,
+        "requestKind": _KIND,
+        "requestResource": _RESOURCE,
+        "requestSubResource": str,
+        "name": str,
+        "namespace": str,
+        "operation": str,
+        "userInfo": _USER,
+        "dryRun": bool,
+    },
+    "ConversionReview": {"uid": str, "desiredAPIVersion": str, "objects": [object]},
+}
 
 
 def parse(document: Any, kind: str) -> Json:
@@ -64,3 +83,11 @@ def parse(document: Any, kind: str) -> Json:
         raise ValueError(f"expected webhook response of {api_version}, Kind={kind}, got {actual}")
     review: Json = unmarshal(document, _TYPE | shape)
     return review
+
+
+def check_echo(document: Any, kind: str) -> None:
+    """Raise ValueError if an AdmissionReview or ConversionReview has an ill-typed `request`.
+
+    Nobody uses the request that a webhook sends back, but Kubernetes decodes it.
+    """
+    unmarshal(document, {"request": _REQUESTS[kind]})

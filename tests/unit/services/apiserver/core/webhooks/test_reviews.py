@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.services.apiserver.core.webhooks import reviews
+from pybernetes.services.apiserver.core.webhooks import replies, reviews
 
 ENVELOPE: Json = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1"}
 ALLOWED: Json = {"uid": "1", "allowed": True}
@@ -76,3 +76,18 @@ def test_denial_names_the_webhook(status: Json, message: str, code: int) -> None
     assert error.message == (f"{text} {message}" if not status else f"{text}{message}")
     assert (error.http_code, error.to_status()["code"]) == (code, code)
     assert error.to_status()["status"] == "Failure"
+
+
+@pytest.mark.parametrize(
+    ("kind", "sound", "malformed"),
+    [
+        ("AdmissionReview", {"uid": "1", "object": 1, "dryRun": None}, {"dryRun": "False"}),
+        ("AdmissionReview", {"kind": {"kind": "Pod"}, "unknown": 1}, {"kind": "Pod"}),
+        ("AdmissionReview", None, "{}"),
+        ("ConversionReview", {"objects": [{}]}, {"objects": {}}),
+    ],
+)
+def test_an_echoed_request_must_have_the_types_of_a_request(kind, sound, malformed) -> None:
+    replies.check_echo({"request": sound}, kind)
+    with pytest.raises(ValueError, match="cannot unmarshal"):
+        replies.check_echo({"request": malformed}, kind)
