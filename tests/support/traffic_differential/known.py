@@ -37,6 +37,7 @@ from .steps import (
     Sample,
     Send,
     Service,
+    SetEndpoints,
     SetReady,
     SetSelected,
     ShowSource,
@@ -171,11 +172,30 @@ def _rootless_host_clients(difference: Difference) -> bool:
     return not disagreement(difference.ours, Observation(expected, difference.reference.elapsed_s))
 
 
+def _local_node_ports(difference: Difference) -> bool:
+    step = difference.step
+    node_ports = (Front.NODE_PORT, Front.LOOPBACK_NODE_PORT)
+    if not isinstance(step, Sample) or step.client != NODE or step.front not in node_ports:
+        return False
+    slices = [each for each in difference.earlier_steps if isinstance(each, SetEndpoints)]
+    if difference.service.external_policy != "Local" or not slices:
+        return False
+    serving = [endpoint for endpoint in slices[-1].endpoints if endpoint.is_serving]
+    if {endpoint.is_local for endpoint in serving} != {True, False}:
+        return False
+    local_targets = [endpoint.target for endpoint in serving if endpoint.is_local]
+    local_outcomes = set(map(answered_by, local_targets))
+    if not set(local_targets) <= set(difference.history.backends):  # one is outside the cluster
+        local_outcomes |= {difference.silence, UNREACHABLE}
+    return difference.ours.counts.keys() <= local_outcomes
+
+
 ROWS: dict[str, Callable[[Difference], bool]] = {
     "Unknown addresses": _unknown_address,
     "Refusals on the node": _refusals_on_the_node,
     "Stale UDP flows": _stale_udp_flows,
     "Dangling ExternalName": _dangling_external_name,
+    "Local NodePorts": _local_node_ports,
     "Silent peers": _silent_peers,
     "Rootless external IPs": _rootless_external_ips,
     "Rootless host clients": _rootless_host_clients,

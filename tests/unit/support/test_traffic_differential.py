@@ -16,12 +16,14 @@ from tests.support.traffic_differential.steps import (
     Behave,
     Behavior,
     DeleteService,
+    Endpoint,
     Front,
     History,
     Protocol,
     Remove,
     Sample,
     Service,
+    SetEndpoints,
     SetReady,
     Step,
     TcpCall,
@@ -131,6 +133,17 @@ def test_a_flow_that_only_kubernetes_keeps_is_listed_only_without_any_endpoint()
     assert not verdict_on_last(*unready, **outcomes).differs
     assert verdict_on_last(*unready, backends=("a", "b"), **outcomes).differs
     assert verdict_on_last(Service(), Terminate("a"), Ask(), **outcomes).differs
+
+
+def test_a_local_node_port_is_listed_only_if_ours_uses_a_local_endpoint():
+    steps = (
+        Service(type="NodePort", has_selector=False, external_policy="Local"),
+        SetEndpoints((Endpoint("a", is_terminating=True), Endpoint("b", is_local=False))),
+        Sample(NODE, Front.NODE_PORT),
+    )
+    reference = {"reference": "answered by b", "backends": ("a", "b")}
+    assert not verdict_on_last(*steps, ours="answered by a", **reference).differs
+    assert verdict_on_last(*steps, ours="refused", **reference).differs
 
 
 def test_each_known_difference_has_a_row_in_the_manual():
