@@ -45,8 +45,9 @@ from .steps import (
 FIRST_REQUESTS = 60
 """If these all end alike, a sample is over. They miss one of four endpoints once in 30 million."""
 SAMPLE_REQUESTS = 480
-REQUEST_GAP_S = 0.002
-"""A burst of datagrams would overflow a socket's buffer."""
+BURST_REQUESTS = 20
+"""More would overflow a UDP socket's buffer. Fewer need many turns of a busy event loop."""
+BURST_GAP_S = 0.04
 OPEN_ATTEMPTS = 40
 OPEN_TIMEOUT_S = 12.0
 ROAM_REQUESTS = 16
@@ -151,7 +152,8 @@ class Player:
         async with asyncio.TaskGroup() as group:
             for address in itertools.islice(itertools.cycle(addresses), size):
                 requests.append(group.create_task(self._request(client, address)))
-                await asyncio.sleep(REQUEST_GAP_S)
+                if len(requests) % BURST_REQUESTS == 0:
+                    await asyncio.sleep(BURST_GAP_S)
         return Counter(self._describe(request.result()) for request in requests)
 
     async def _request(self, client: str, address: Address) -> Reply:

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 
 from pybernetes.primitives.dataclass import dataclass
@@ -33,6 +34,13 @@ class Greeting:
         return cls(pod_ip, client_ip, int(connection))
 
 
+def _drain(serve_one: Callable[..., None], *arguments: object) -> None:
+    """Serve all clients that are waiting."""
+    with suppress(BlockingIOError):
+        while True:
+            serve_one(*arguments)
+
+
 class Server:
     """It does not listen until `behave` is called."""
 
@@ -56,7 +64,7 @@ class Server:
         self._listener = listener
         if self._protocol is Protocol.UDP:
             if behavior is Behavior.ANSWERS:
-                self._loop.add_reader(listener, self._answer_datagram, listener)
+                self._loop.add_reader(listener, _drain, self._answer_datagram, listener)
         elif behavior is Behavior.OVERFLOWS:
             listener.listen(0)
             filler = self._network.client_socket(Protocol.TCP)
@@ -64,7 +72,7 @@ class Server:
             self.accepted[next(self._numbers)] = filler
         else:
             listener.listen(BACKLOG)
-            self._loop.add_reader(listener, self._accept, listener, behavior)
+            self._loop.add_reader(listener, _drain, self._accept, listener, behavior)
 
     def push(self) -> None:
         """Greet the last UDP client again."""
