@@ -12,7 +12,7 @@ from tests.support.machines import sides
 from tests.support.machines.sides import Ours, Reference, Side
 
 from . import cluster, histories, pods
-from .outcomes import Transcript
+from .outcomes import Record
 from .player import play
 from .steps import History
 from .verdicts import verdict_on
@@ -33,7 +33,7 @@ class Performance:
     """Plays histories on one side, in a thread of its own."""
 
     def __init__(self, side: Side, plays: Mapping[int, History]) -> None:
-        self.transcripts: dict[int, Future[Transcript]] = {seed: Future() for seed in plays}
+        self.transcripts: dict[int, Future[Record]] = {seed: Future() for seed in plays}
         self._side = side
         self._plays = plays
         self._loop = asyncio.SelectorEventLoop()
@@ -97,7 +97,7 @@ def run(
     return failed
 
 
-def _result(transcript: "Future[Transcript]", running: "Future[None]") -> Transcript:
+def _result(transcript: "Future[Record]", running: "Future[None]") -> Record:
     """Wait for a transcript. Raises the error of a performance that has ended without it."""
     either: list[Future[Any]] = [transcript, running]
     wait(either, return_when=FIRST_COMPLETED)

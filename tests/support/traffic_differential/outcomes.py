@@ -47,7 +47,7 @@ class Observation:
 
 
 @dataclass(frozen=True, slots=True)
-class Transcript:
+class Record:
     """An observation for each step that was played."""
 
     observations: tuple[Observation, ...]

@@ -12,7 +12,7 @@ from .cluster import Cluster
 from .connection import Connection
 from .manifests import TARGET_PORT, full_name
 from .network import Address, abort
-from .outcomes import Observation, Transcript, answered_by, once
+from .outcomes import Observation, Record, answered_by, once
 from .script import CLIENT
 from .servers import Greeting
 from .stage import Stage, staged
@@ -54,7 +54,7 @@ ROAM_REQUESTS = 16
 """These all meet the same one of three pods once in 14 million."""
 
 
-async def play(cluster: Cluster, history: History) -> Transcript:
+async def play(cluster: Cluster, history: History) -> Record:
     observations = []
     async with staged(cluster, history) as stage, asyncio.TaskGroup() as background:
         player = Player(stage, background)
@@ -62,10 +62,10 @@ async def play(cluster: Cluster, history: History) -> Transcript:
             for step in history.steps:
                 observations.append(await player.play(step))
         except AssertionError as error:
-            return Transcript(tuple(observations), error=str(error))
+            return Record(tuple(observations), error=str(error))
         finally:
             player.close()
-    return Transcript(tuple(observations))
+    return Record(tuple(observations))
 
 
 class Player:

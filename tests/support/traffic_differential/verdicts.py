@@ -7,7 +7,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .judge import disagreement
 from .known import Difference, listed_row
-from .outcomes import Transcript
+from .outcomes import Record
 from .steps import History, Open
 
 
@@ -18,7 +18,7 @@ class Verdict:
 
 
 def verdict_on(
-    history: History, ours: Transcript, reference: Transcript, *, is_rootless: bool = False
+    history: History, ours: Record, reference: Record, *, is_rootless: bool = False
 ) -> Verdict:
     """A history that differs is printed with each step's observations."""
     errors = {"ours": ours.error, "the reference": reference.error}

@@ -8,7 +8,7 @@ from tests.support.paths import ROOT
 from tests.support.traffic_differential import known
 from tests.support.traffic_differential.histories import THEMES, generate
 from tests.support.traffic_differential.judge import disagreement, p_value
-from tests.support.traffic_differential.outcomes import Observation, Transcript, once
+from tests.support.traffic_differential.outcomes import Observation, Record, once
 from tests.support.traffic_differential.player import SAMPLE_REQUESTS
 from tests.support.traffic_differential.steps import (
     NODE,
@@ -97,8 +97,8 @@ def verdict_on_last(*steps, ours, reference, protocol=Protocol.TCP, backends=("a
     """Return the verdict on a history in which only the last step observes something."""
     history = History("test", protocol, backends, ("client",), steps)
     earlier = (Observation(),) * (len(steps) - 1)
-    own = Transcript((*earlier, once(ours)))
-    theirs = Transcript((*earlier, once(reference)))
+    own = Record((*earlier, once(ours)))
+    theirs = Record((*earlier, once(reference)))
     return verdict_on(history, own, theirs)
 
 
@@ -115,7 +115,7 @@ def test_a_history_that_differs_is_printed_with_both_outcomes():
 
 
 def test_a_history_that_neither_side_could_finish_differs():
-    stuck = Transcript((), error="no connection is open")
+    stuck = Record((), error="no connection is open")
     assert verdict_on(generate(0), stuck, stuck).differs
 
 
