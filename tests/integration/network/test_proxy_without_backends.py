@@ -8,9 +8,10 @@ import pytest
 from pybernetes.services.proxy.core.table import Front, Origin, Route
 from pybernetes.services.proxy.network.port_rules import PortRules
 from pybernetes.services.proxy.relay.listeners import Listeners
+from tests.support.relay_lab import SERVICE, Relay, assert_carries_data, in_thread, outcome
 from tests.support.waiting import eventually
 
-from .test_proxy_wire import SERVICE, Relay, assert_carries_data, in_thread, outcome, relay
+from .test_proxy_handshakes import relay
 
 __all__ = ["relay"]
 
