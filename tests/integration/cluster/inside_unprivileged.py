@@ -76,6 +76,7 @@ spec:
       containers:
       - name: db
         image: postgres
+        imagePullPolicy: Never
         env: [{name: PGDATA, value: /data/pg}, {name: PGUSER, value: postgres}]
         volumeMounts: [{name: data, mountPath: /data}]
         readinessProbe:
