@@ -64,6 +64,8 @@ class Opening(NamedTuple):
     """Whether the host's own rules come first."""
     drops: bool = False
     """Whether it drops the connections from `source` to the outside instead. Only for iptables."""
+    is_untracked: bool = False
+    """Whether it matches only packets that conntrack ignores, such as the relay's released SYNs."""
 
     @property
     def iptables(self) -> str:
@@ -78,6 +80,8 @@ class Opening(NamedTuple):
         if self.drops:
             outside = "" if self.interface_out else f" ! -o {ANY_BRIDGE}"
             words.append(f"! -d {self.source}{outside} -m conntrack --ctdir ORIGINAL")
+        if self.is_untracked:
+            words.append("-m conntrack --ctstate UNTRACKED")
         if self.socket == "bound":
             words.append("-m socket")
         elif self.socket == "transparent":
@@ -100,6 +104,8 @@ class Opening(NamedTuple):
             parts.append(nft.source() + nft.within(self.source))
         if self.destination:
             parts.append(nft.destination() + nft.within(self.destination))
+        if self.is_untracked:
+            parts.append(nft.conntrack_state(nft.CT_UNTRACKED))
         if self.socket == "bound":
             parts.append(nft.socket_is(nft.SOCKET_WILDCARD, value=False))
         if self.socket == "transparent":
@@ -186,6 +192,8 @@ def required_openings(
         Opening(nft.FORWARD, destination=pods, interface_out=bridge, is_last=True),
         # From this host to pods.
         Opening(nft.OUTPUT, destination=pods, interface_out=bridge),
+        # A released SYN for an external IP, which a kill switch would take for one to the outside.
+        Opening(nft.OUTPUT, interface_out="lo", is_untracked=True),
     ]
 
 

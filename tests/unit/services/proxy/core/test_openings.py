@@ -55,10 +55,11 @@ def test_pods_may_use_the_interfaces_that_the_host_may(rules: str, expected: str
 
 def test_the_rule_for_reaching_pods_moves_above_a_jump_to_a_kill_switch() -> None:
     vpn = ["-A OUTPUT -j vpn", "-A vpn -j DROP"]
-    [insert] = iptables_changes(vpn, "OUTPUT", PODS, OPENINGS)
-    ours = insert.replace("-I OUTPUT 1", "-A OUTPUT")
-    assert iptables_changes([ours, *vpn], "OUTPUT", PODS, OPENINGS) == []
-    assert insert in iptables_changes([*vpn, ours], "OUTPUT", PODS, OPENINGS)
+    inserts = iptables_changes(vpn, "OUTPUT", PODS, OPENINGS)
+    assert len(inserts) == 2, "one for pods, and one for released SYNs"
+    ours = [insert.replace("-I OUTPUT 1", "-A OUTPUT") for insert in reversed(inserts)]
+    assert iptables_changes([*ours, *vpn], "OUTPUT", PODS, OPENINGS) == []
+    assert set(inserts) <= set(iptables_changes([*vpn, *ours], "OUTPUT", PODS, OPENINGS))
 
 
 @pytest.mark.parametrize("has_catch_all", [False, True])
