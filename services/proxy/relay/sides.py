@@ -35,6 +35,8 @@ class Doubt(Struct):
     is_owed_data: bool = False
     """Whether data was relayed to it that it has not acknowledged."""
     is_silent: bool = False
+    peer_received_bytes: int = 0
+    """What the other end of the connection had sent when this one was found silent."""
     is_from_sibling: bool = False
     """Whether another connection to the same IP has fallen silent, and all were probed then."""
 

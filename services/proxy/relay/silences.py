@@ -52,7 +52,7 @@ _IP_MINTTL: Final = 21
 _TTL_MAX: Final = 255
 _ESTABLISHED: Final = 1
 _CLOSE_WAIT: Final = 8
-_TCP_INFO: Final = struct.Struct("=B23xI28xI80xI4xI")
+_TCP_INFO: Final = struct.Struct("=B23xI28xI68xQ4xI4xI")
 
 
 class _State(NamedTuple):
@@ -62,6 +62,7 @@ class _State(NamedTuple):
     unacknowledged_count: int
     quiet_ms: int
     """The time since the last ACK arrived."""
+    received_bytes: int
     segment_count: int
     """The segments received so far."""
     round_trip_min_us: int
@@ -105,7 +106,10 @@ class Silences:
         self._trust(side)
         # The remote end has lost the connection, and only our probe has found that out. Over a
         # direct connection, the other end learns of it when it next sends a packet.
-        is_found_by_probe = is_error and doubt.is_silent and not doubt.is_owed_data
+        has_peer_sent = _state_of(peer).received_bytes != doubt.peer_received_bytes
+        is_found_by_probe = (
+            is_error and doubt.is_silent and not (doubt.is_owed_data or has_peer_sent)
+        )
         if is_found_by_probe and peer.is_on_wire and not queued_bytes(side.sock, termios.FIONREAD):
             close_silently_later(peer.sock)
             self._streams.close_side(side)
@@ -267,6 +271,7 @@ class Silences:
     def _fall_silent(self, side: Side, doubt: Doubt) -> None:
         assert side.peer is not None
         doubt.is_silent = True
+        doubt.peer_received_bytes = _state_of(side.peer).received_bytes
         del self._doubted[side]
         _set_muted(side.peer, True)
         if not doubt.is_from_sibling:

@@ -186,6 +186,18 @@ async def test_an_idle_client_does_not_learn_that_its_server_has_rebooted(relay:
     assert await in_thread(error_of, client) == "ECONNRESET"
 
 
+async def test_a_client_that_writes_right_after_its_servers_reboot_is_reset(relay: Relay) -> None:
+    server, backend = relay.server()
+    relay.serve(backend)
+    client, accepted = await in_thread(relay.pair, server)
+    with silenced(accepted):
+        await eventually(lambda: silent_count(relay), 1)
+        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        accepted.close()
+    client.sendall(b"?")
+    assert await in_thread(error_of, client) == "ECONNRESET"
+
+
 async def test_all_connections_to_an_ip_follow_the_first_that_is_probed(
     relay: Relay, monkeypatch
 ) -> None:
