@@ -280,7 +280,7 @@ bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_AP
 	$(WITH_TRANSPORT) $(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)' $(WORKERS:%=--workers %)
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
-	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+	for it in proxy relay ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 .PHONY: bench-actions
 bench-actions: clients  ## time both GitHub actions from empty caches to a Ready pod, beside those of 0.4.0 (as root, 8 minutes)

@@ -22,6 +22,7 @@ from pybernetes.cli.why.report import addresses_of
 from pybernetes.client import connect
 from pybernetes.client.connection import open_connection
 from pybernetes.component.rpc import channel as rpc_channel
+from pybernetes.contracts.forgiven import CONNECTIONS_FAILED
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults
@@ -92,7 +93,15 @@ def findings_about(diagnosis: dict, name: str) -> list[dict]:
 
 
 def causes(diagnosis: dict) -> dict[str, list[str]]:
-    return {name: [item["reason"] for item in findings_about(diagnosis, name)] for name in FAULTS}
+    """Return the faults' reasons, without the event that one test's own connection causes."""
+    return {
+        name: [
+            item["reason"]
+            for item in findings_about(diagnosis, name)
+            if item["reason"] != CONNECTIONS_FAILED
+        ]
+        for name in FAULTS
+    }
 
 
 def pod_of(cluster: LocalCluster, app: str) -> str:
@@ -262,7 +271,9 @@ class TestBroken:
         address = (service["spec"]["clusterIP"], 80)
         with suppress(ConnectionError), socket.create_connection(address, WAIT_S) as client:
             assert client.recv(1) == b""
-        (finding,) = report("svc/reviews", "-n", "shop")["findings"]
+        broken.settle("proxy")
+        finding, event = report("svc/reviews", "-n", "shop")["findings"]
+        assert event["reason"] == CONNECTIONS_FAILED
         assert "The proxy's last connection to each of the pods failed." in finding["evidence"]
 
     def test_the_proxy_sends_only_the_routes_of_one_namespace(self, broken):
