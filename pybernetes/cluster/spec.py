@@ -308,6 +308,11 @@ class ClusterSpec(ClusterSettings):
         return self.data_dir / "run"
 
     @property
+    def faults(self) -> Path:
+        """Directory of the node faults; see `component/fault_directory.py`."""
+        return self.run / "faults"
+
+    @property
     def image_store(self) -> Path:
         """The directory of the nodes' image names and records, which also locates the layers."""
         return self.data_dir / "images"

@@ -39,6 +39,7 @@ class Config(FlowControlOptions):
         "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
     )
     strict: bool = option(False, "forgive nothing that Kubernetes does not")
+    node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")
     extra_listen: str = option(
         "", "second address like --listen, for pods that cannot reach that one"
     )

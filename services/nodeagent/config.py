@@ -93,6 +93,7 @@ class Config(ComponentOptions):
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
+    node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")
     shutdown_on_sigterm: str = option(
         "auto",
         "whether SIGTERM starts a graceful node shutdown: auto (if systemd is shutting down),"

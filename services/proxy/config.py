@@ -76,6 +76,7 @@ class Config(ComponentOptions):
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
+    node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")
     handover_socket: Path | None = option(
         None, "Unix socket on which the supervisor asks for the listeners during an upgrade"
     )

@@ -14,3 +14,4 @@ class Config(ComponentOptions):
     nodes: int | None = option(None, "number of nodes in addition to those in --config")
     config: Path | None = option(None, "YAML file with node groups and pod behavior")
     listen: str = option("127.0.0.1:10251", "gRPC address of the agent for all simulated nodes")
+    node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")

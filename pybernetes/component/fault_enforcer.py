@@ -1,0 +1,96 @@
+"""Serves an enforcer's socket in the directory of node faults; see `fault_directory.py`."""
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing, suppress
+from pathlib import Path
+from typing import Final, Protocol
+
+from pybernetes.contracts import node_faults
+from pybernetes.contracts.node_faults import NodeFaults
+from pybernetes.linux.files import socket_address
+from pybernetes.logs import get_logger
+
+from . import fault_directory
+from .fault_directory import APPLY, CHECK
+
+REQUEST_BYTES_MAX: Final = 4 << 20
+REQUEST_TIMEOUT_S: Final = 10.0
+
+log = get_logger("node-faults")
+
+
+class Enforcer(Protocol):
+    """A service's part in the node faults."""
+
+    async def refusal(self, faults: NodeFaults) -> str:
+        """Return why these faults would be incomplete here, and what to do instead; else ""."""
+
+    async def enforce(self, faults: NodeFaults) -> None:
+        """Make these faults real, and end all others. Idempotent. Raises OSError."""
+
+
+@asynccontextmanager
+async def serving(
+    directory: Path | None, name: str, enforcer: Enforcer, tasks: asyncio.TaskGroup
+) -> AsyncIterator[None]:
+    """Enforce the recorded faults, and then answer requests until the block ends.
+
+    Without a directory, as on a node that was added by hand, there are no faults. Raises OSError
+    and ValueError.
+    """
+    if directory is None:
+        yield
+        return
+    # Listen first: a change of the record after the read below is then followed by a request.
+    with closing(_listen(fault_directory.socket_of(directory, name))) as listener:
+        await enforcer.enforce(fault_directory.read(directory))
+        task = tasks.create_task(_serve(listener, directory, enforcer), name="node-faults")
+        try:
+            yield
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+
+
+def _listen(path: Path) -> socket.socket:
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    try:
+        with socket_address(path) as address:
+            listener.bind(address)
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+async def _serve(listener: socket.socket, directory: Path, enforcer: Enforcer) -> None:
+    """Answer one request at a time, until cancelled."""
+    loop = asyncio.get_running_loop()
+    while True:
+        client, _ = await loop.sock_accept(listener)
+        reader, writer = await asyncio.open_unix_connection(sock=client, limit=REQUEST_BYTES_MAX)
+        # A command that was interrupted or has given up needs no response.
+        with closing(writer), suppress(ConnectionError, TimeoutError):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                request = await reader.readline()
+            response = await _respond(request.strip(), directory, enforcer)
+            writer.write(" ".join(response.splitlines()).encode() + b"\n")
+            await writer.drain()
+
+
+async def _respond(request: bytes, directory: Path, enforcer: Enforcer) -> str:
+    try:
+        if request.startswith(CHECK):
+            return await enforcer.refusal(node_faults.parse(request.removeprefix(CHECK)))
+        if request != APPLY:
+            return "unknown request; run `pybernetes up` to restart the services"
+        await enforcer.enforce(fault_directory.read(directory))
+    except (OSError, ValueError) as error:
+        log.error("cannot enforce the node faults", error=str(error))
+        return str(error)
+    return ""
