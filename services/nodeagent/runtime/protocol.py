@@ -207,6 +207,8 @@ class ContainerRuntime(Protocol):
     """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
     shares_network: bool = False
     """Whether all pods use the host's network namespace."""
+    has_node_network: bool = False
+    """Whether the node has a network namespace of its own, which its hostNetwork pods join."""
     uses_bridge: bool = True
     """Whether pods attach to our bridge; False if another CNI plugin connects them."""
     uses_pod_cgroups: bool = True
