@@ -22,7 +22,7 @@ from .parser import Parser
 GROUPS = {
     "run a cluster": ("up", "down", "list", "env", "kubeconfig", "build", "load", "images", "save"),
     "find problems": ("status", "why", "logs", "console", "doctor", "monitoring"),
-    "test applications and operators": ("kind", "envtest", "explore", "chaos"),
+    "test applications and operators": ("kind", "envtest", "explore", "node", "chaos"),
     "add and remove machines": ("token", "join", "leave", "remove"),
     "back up and maintain": ("backup", "restore", "recover", "rotate"),
     "run as a service": ("install", "uninstall", "supervise"),
@@ -45,6 +45,7 @@ LINUX_ONLY_COMMANDS = (
     "images",
     "save",
     "monitoring",
+    "node",
     "chaos",
     "token",
     "join",

@@ -27,6 +27,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 
+from .gate import Gate
 from .requests import Requests
 from .tokens import Token
 
@@ -195,6 +196,7 @@ class Calls:
         self._list_slots = asyncio.Semaphore(LISTS_MAX)
         self.requests = Requests()
         self.fence = Fence()
+        self.gate = Gate()
 
     def acting_as(self, user: str) -> "Calls":
         """Return a copy that impersonates `user`."""
@@ -253,6 +255,7 @@ class Calls:
         metadata_only: bool = False,
     ) -> AsyncGenerator[RawEvent, None]:
         """Yield changes after `resource_version` until the server ends the stream."""
+        await self.gate.wait_open()
         watch_timeout_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
         request = pb.WatchRequest(
             ref=target,
@@ -273,6 +276,8 @@ class Calls:
         event_count = 0
         try:
             async for message in call:
+                if self.gate.is_closed:
+                    await self.gate.wait_open()
                 # A message is one event, and may carry a batch of later ones in `following`.
                 for event in (message, *message.following):
                     if event.type == "ERROR":
@@ -399,6 +404,8 @@ class Calls:
     ) -> ReplyT:
         """Make one call, and record it in the request metrics."""
         started_s = perf_counter()
+        if self.gate.is_closed:
+            timeout_s = await self.gate.wait_open_within(timeout_s)
         try:
             response = await method(
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True

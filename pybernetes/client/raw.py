@@ -21,6 +21,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import Calls, Fence, ref
+from .gate import Gate
 from .requests import Requests
 from .tokens import Token
 
@@ -106,6 +107,11 @@ class RawObjects:
     def fence(self) -> Fence:
         """The write deadline that leader election sets; shared by this client and its copies."""
         return self._calls.fence
+
+    @property
+    def gate(self) -> Gate:
+        """The gate that a node fault closes; shared by this client and its copies."""
+        return self._calls.gate
 
     def with_options(
         self,

@@ -14,6 +14,8 @@ from typing import Any
 
 import orjson
 
+from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import CONTROL_PLANE
 from pybernetes.linux.files import socket_address
 
 from . import forks, run_dir
@@ -129,12 +131,29 @@ def nodes(spec: ClusterSpec, timeout_s: float) -> int:
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
     processes = status["processes"]
-    unready_processes = [process["name"] for process in processes if process["state"] != "ready"]
-    wanted_nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
-    unready_nodes = [
-        f"{node} to be Ready" for node in wanted_nodes if node not in status["nodes_ready"]
+    cut_off = _agents_cut_off(spec)
+    unready_processes = [
+        process["name"]
+        for process in processes
+        if process["state"] != "ready" and process["name"] not in cut_off
     ]
+    wanted_nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
+    settled_nodes = {*status["nodes_ready"], *cut_off}
+    unready_nodes = [f"{node} to be Ready" for node in wanted_nodes if node not in settled_nodes]
     agents = [process["name"] for process in processes if process["name"].startswith("node-")]
     # With the autoscaler (`max_nodes`), further node agents are expected.
     surplus = [] if spec.max_nodes else [node for node in agents if node not in wanted_nodes]
     return [*unready_processes, *unready_nodes, *(f"{node} to stop" for node in surplus)]
+
+
+def _agents_cut_off(spec: ClusterSpec) -> set[str]:
+    """Return the agents that cannot become ready, because a fault keeps them from the API."""
+    try:
+        faults = fault_directory.read(spec.faults)
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    return {
+        f"node-{number}"
+        for number in spec.node_numbers
+        if faults.is_cut(spec.node_name(number), CONTROL_PLANE)
+    }

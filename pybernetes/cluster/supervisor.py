@@ -441,6 +441,7 @@ class Supervisor:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
         self._processes.stopping = True
         self._status_watchers.publish()
+        cleanup.end_faults(self._spec)
         # The first group, with the node agents, stops before the pods. `cleanup.clean` then stops
         # the pods, and calls `stop_services` once no pod needs the other processes.
         before_pods, *after_pods = self._processes.to_stop()

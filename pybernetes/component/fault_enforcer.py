@@ -16,6 +16,7 @@ from . import fault_directory
 from .fault_directory import APPLY, CHECK
 
 REQUEST_BYTES_MAX: Final = 4 << 20
+CHUNK_BYTES: Final = 1 << 16
 REQUEST_TIMEOUT_S: Final = 10.0
 
 log = get_logger("node-faults")
@@ -73,14 +74,24 @@ async def _serve(listener: socket.socket, directory: Path, enforcer: Enforcer) -
     loop = asyncio.get_running_loop()
     while True:
         client, _ = await loop.sock_accept(listener)
-        reader, writer = await asyncio.open_unix_connection(sock=client, limit=REQUEST_BYTES_MAX)
         # A command that was interrupted or has given up needs no response.
-        with closing(writer), suppress(ConnectionError, TimeoutError):
+        with client, suppress(ConnectionError, TimeoutError):
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                request = await reader.readline()
-            response = await _respond(request.strip(), directory, enforcer)
-            writer.write(" ".join(response.splitlines()).encode() + b"\n")
-            await writer.drain()
+                request = await _read_line(client)
+            response = await _respond(request, directory, enforcer)
+            # This does not yield to the event loop, on which a paused agent is about to freeze.
+            client.sendall(" ".join(response.splitlines()).encode() + b"\n")
+
+
+async def _read_line(client: socket.socket) -> bytes:
+    """Return a request without its newline. Raises ConnectionError."""
+    line = bytearray()
+    while not line.endswith(b"\n"):
+        chunk = await asyncio.get_running_loop().sock_recv(client, CHUNK_BYTES)
+        if not chunk or len(line) > REQUEST_BYTES_MAX:
+            raise ConnectionAbortedError("the request is incomplete or too long")
+        line += chunk
+    return bytes(line[:-1])
 
 
 async def _respond(request: bytes, directory: Path, enforcer: Enforcer) -> str:

@@ -33,3 +33,11 @@ RELAYED_METRICS: Final = "pybernetes.io/relayed-metrics"
 
 The agent relays the metrics of each at /metrics/relay/JOB.
 """
+
+
+def machine_part(boot_id: str) -> str:
+    """Return the part of a Node's boot ID that all nodes of a machine share.
+
+    The last group changes when the node alone reboots, after `pybernetes node stop`.
+    """
+    return boot_id.rpartition("-")[0] or boot_id

@@ -213,17 +213,20 @@ def _terminal_device(container: Container) -> Path:
     return Path("/dev/ptmx")
 
 
-def shims(root: Path, verb: str) -> Iterator[tuple[int, Path]]:
-    """Yield the PID and directory of each shim process with this verb below `root`."""
-    marker = b"/shim/main.py\0%s\0" % verb.encode()  # earlier releases had it in another package
+def shims(root: Path, *verbs: str) -> Iterator[tuple[int, Path]]:
+    """Yield the PID and directory of each shim process with one of these verbs below `root`."""
+    marker = b"/shim/main.py\0"  # earlier releases had it in another package
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
                 _, found_marker, after_marker = file.read().partition(marker)
         except (FileNotFoundError, ProcessLookupError):
             continue
-        directory = Path(os.fsdecode(after_marker.partition(b"\0")[0]))
-        if found_marker and directory.is_relative_to(root):
+        verb, _, arguments = os.fsdecode(after_marker).partition("\0")
+        if not found_marker or verb not in verbs:
+            continue
+        directory = Path(arguments.partition("\0")[0])
+        if directory.is_relative_to(root):
             yield int(pid), directory
 
 

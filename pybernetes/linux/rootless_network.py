@@ -125,6 +125,11 @@ class RootlessNetwork:
         _, sockets = self.call("sockets", **arguments)
         return sockets
 
+    def socket_inside(self, namespace: Path, family: int) -> socket.socket:
+        """Return a TCP socket in a pod's network namespace. Raises OSError."""
+        _, sockets = self.call("pod_socket", path=str(namespace), family=family)
+        return sockets[0]
+
     def call(self, verb: str, **arguments: object) -> tuple[dict[str, Any], list[socket.socket]]:
         """Return the holder's response and the sockets that came with it. Raises OSError."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as holder:

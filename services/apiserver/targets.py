@@ -22,6 +22,11 @@ class Target:
     """The requesting user; None for the API server itself."""
 
     @property
+    def groups(self) -> tuple[str, ...]:
+        """The groups of the requesting user."""
+        return () if self.user is None else tuple(self.user.groups)
+
+    @property
     def has_protobuf(self) -> bool:
         """Whether the target has a protobuf encoding; for custom resources only Scale does."""
         return self.subresource == "scale" or not isinstance(self.served, CustomResource)

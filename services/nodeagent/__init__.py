@@ -7,6 +7,7 @@ objects.
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
     http, servicers             the kubelet API and gRPC
+    faults                      stops, pauses or isolates the node, for `pybernetes node`
     node                        registration, heartbeat, statistics and eviction
     pods                        one worker for each pod, with its probes and hooks
     devices, volumes            what a pod needs before it starts

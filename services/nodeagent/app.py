@@ -26,6 +26,7 @@ from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import fault_directory
 from pybernetes.component.clock import Clock, SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
@@ -33,6 +34,7 @@ from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as RunningService
+from pybernetes.linux import activation
 from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
 from pybernetes.logs import get_logger
 
@@ -44,6 +46,8 @@ from .core.pods.probes import DEFAULT_TIMING, KUBELET_TIMING, SIMULATED_TIMING
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
+from .faults import power
+from .faults.enforcer import OwnFaults
 from .host import private_dirs
 from .host.machine import allocatable_of
 from .http.serve import Drain, serve
@@ -118,13 +122,22 @@ async def start(
     extension: Extension | None = None,
 ) -> RunningService:
     """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
+    is_standby = fault_directory.read(config.node_faults).is_down(config.node_name)
+    if not is_standby:
+        await power.boot(config)
     shared = await _open_shared(config, tasks, resources)
     config = shared.config
     client = shared.client
     runtime = shared.runtime
+    faults = OwnFaults(config, runtime, client.gate, is_standby=is_standby)
+    await resources.enter_async_context(faults.serving(tasks))
+    if is_standby:
+        activation.notify(activation.SERVING)
+        return RunningService()
     pod_parts = _build_pod_parts(shared, tasks, extension)
     manager = pod_parts.manager
     actions = pod_parts.actions
+    _connect_faults(faults, pod_parts)
 
     await runtime.start(manager.on_change)
     # `enforce_size` limits the cgroup of all pods; its annotation says what it cannot enforce.
@@ -380,6 +393,12 @@ def _connect_dependencies(
         references.certificates = PodCertificates(
             client, informers, actions.recorder, SystemClock(), config.node_name, on_change
         )
+
+
+def _connect_faults(faults: OwnFaults, pod_parts: _PodParts) -> None:
+    faults.pods = pod_parts.manager.pods
+    faults.pod_ips = pod_parts.actions.addresses.by_pod
+    pod_parts.actions.prober.socket_for = faults.socket_for
 
 
 def _connect_heartbeat(

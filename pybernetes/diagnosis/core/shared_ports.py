@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Container, ContainerStateTerminated, Node, Pod
+from pybernetes.contracts.node_agents import machine_part
 
 from . import changes, probes, steps
 from .findings import Finding, LogRequest, Ref
@@ -167,4 +168,4 @@ def _machine_of(node: Node) -> tuple[str, ...]:
     external = (
         address.address for address in node.status.addresses if address.type == "ExternalIP"
     )
-    return (node.status.node_info.boot_id, *external)
+    return (machine_part(node.status.node_info.boot_id), *external)

@@ -1,19 +1,24 @@
 """The addresses of node agents, and connections to them."""
 
+import asyncio
 from collections import OrderedDict
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection
 from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 
 import grpc
 
+from pybernetes.component import fault_directory
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import default_pair
 from pybernetes.component.tls import TlsFiles
+from pybernetes.contracts.node_faults import CONTROL_PLANE, Kind, NodeFaults
 from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.streaming.agent_errors import to_api_error
 from pybernetes.transport.limits import Limits
 
+from ..core.auth.impersonation import MASTERS
 from ..core.scrape_targets import agent_address
 from ..core.served_resources import ServedResources
 from ..reading.reader import Reader
@@ -28,11 +33,21 @@ Parallel requests each open a connection, and a busy agent takes seconds for hun
 handshakes. There is no other server to try instead; an agent that is down still refuses at once.
 """
 
+SYN_RETRY_S = 1.0
+"""How soon a connection notices that a node is healed, as TCP does by resending its SYN."""
+
 
 class Nodes:
     """The node agents of the cluster."""
 
-    def __init__(self, resources: ServedResources, reader: Reader, tls: TlsFiles | None) -> None:
+    def __init__(
+        self,
+        resources: ServedResources,
+        reader: Reader,
+        tls: TlsFiles | None,
+        faults_dir: Path | None = None,
+    ) -> None:
+        self._faults_dir = faults_dir
         self._node_type = resources.find("", "v1", "nodes")
         self._reader = reader
         self._tls = tls
@@ -40,8 +55,14 @@ class Nodes:
         """The unused connections by address, the least recently used first."""
 
     @asynccontextmanager
-    async def agent(self, node_name: str) -> AsyncGenerator["pb_grpc.NodeAgentAsyncStub", None]:
-        """Yield a stub for a node's agent. Raises NotFound, Unavailable."""
+    async def agent(
+        self, node_name: str, groups: Collection[str] = ()
+    ) -> AsyncGenerator["pb_grpc.NodeAgentAsyncStub", None]:
+        """Yield a stub for a node's agent. Raises NotFound, Unavailable.
+
+        `groups` are those of the user who wants a log or a stream; see `wait_reachable`.
+        """
+        await self.wait_reachable(node_name, groups)
         async with self.channel(node_name) as channel:
             yield pb_grpc.NodeAgentStub(channel)
 
@@ -76,6 +97,26 @@ class Nodes:
         finally:
             await self._release(address, channel, is_healthy=is_healthy)
 
+    async def wait_reachable(self, node_name: str, groups: Collection[str] = ()) -> None:
+        """Wait as a connection does while a fault cuts a node off. Raises Unavailable.
+
+        Differs: administrators reach an isolated node, to see the other half of a split brain.
+        """
+        try:
+            async with asyncio.timeout(LIMITS.connect_timeout_s):
+                while fault := _cutting_fault(self.faults(), node_name, groups):
+                    await asyncio.sleep(SYN_RETRY_S)
+        except TimeoutError:
+            text = f"error dialing backend: dial tcp: i/o timeout ({fault})"
+            raise errors.Unavailable(text) from None
+
+    def faults(self) -> NodeFaults:
+        """Return the active faults of `pybernetes node`. Raises Internal."""
+        try:
+            return fault_directory.read(self._faults_dir)
+        except (OSError, ValueError) as error:
+            raise errors.Internal(str(error)) from error
+
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
@@ -102,3 +143,12 @@ class Nodes:
         if address := agent_address(entry.tree()):
             return address
         raise errors.Unavailable(f'node "{node_name}" has not reported its kubelet endpoint')
+
+
+def _cutting_fault(faults: NodeFaults, node_name: str, groups: Collection[str]) -> str:
+    """Describe a fault that keeps a user with these groups from a node; "" if there is none."""
+    for fault in faults.of(node_name):
+        is_exempt = fault.kind is Kind.ISOLATE and MASTERS in groups
+        if fault.cuts(node_name, CONTROL_PLANE) and not is_exempt:
+            return f"{node_name} is {fault.state}"
+    return ""

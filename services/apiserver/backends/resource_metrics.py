@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Final
 
 from pybernetes.component.clock import Clock
+from pybernetes.contracts.node_faults import CONTROL_PLANE
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
@@ -87,7 +88,10 @@ class ResourceMetrics:
         Nodes that share an agent share one request.
         """
         nodes_by_address: dict[str, list[str]] = {}
+        faults = self._nodes.faults()
         for name in pod_uids_by_node:
+            if faults.is_cut(name, CONTROL_PLANE):
+                continue
             try:
                 nodes_by_address.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:

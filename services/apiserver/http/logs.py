@@ -4,7 +4,7 @@ Source: Kubernetes pkg/registry/core/pod/rest/log.go and pkg/apis/core/validatio
 (ValidatePodLogOptions).
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
@@ -29,11 +29,11 @@ _POD_LOG_OPTIONS = Resource("", "v1", "PodLogOptions", "podlogoptions", namespac
 _STREAMS = ("All", "Stderr", "Stdout")
 
 
-async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
+async def respond(pod: Json, request: Request, nodes: Nodes, groups: Collection[str]) -> Answer:
     """Return a container's log as a REST response."""
     if request.method != "GET":
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)
-    log = await open_log(pod, request.query, nodes)
+    log = await open_log(pod, request.query, nodes, groups)
     if log is None:
         return Response(204, b"", TEXT_TYPE)
     if sockets.is_websocket_request(request):
@@ -41,7 +41,9 @@ async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
     return Stream(log, TEXT_TYPE)
 
 
-async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[bytes, None] | None:
+async def open_log(
+    pod: Json, query: Query, nodes: Nodes, groups: Collection[str]
+) -> AsyncGenerator[bytes, None] | None:
     """Return the log that PodLogOptions select; None if the pod has no node yet."""
     if causes := list(_validate_options(query)):
         raise errors.invalid(_POD_LOG_OPTIONS, trees.name_of(pod), causes)
@@ -65,7 +67,7 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
     node = trees.text_at(pod, "spec.nodeName")
     if not node:
         return None
-    chunks = _stream_from_agent(nodes, node, request)
+    chunks = _stream_from_agent(nodes, node, groups, request)
     # Wait for the first chunk, so that an error becomes a response and not a broken stream.
     first = await anext(chunks, b"")
     return _prepend(first, chunks)
@@ -94,10 +96,10 @@ def _validate_options(query: Query) -> list[Cause]:
 
 
 async def _stream_from_agent(
-    nodes: Nodes, node: str, request: pb.LogsRequest
+    nodes: Nodes, node: str, groups: Collection[str], request: pb.LogsRequest
 ) -> AsyncGenerator[bytes, None]:
     """Yield the log as the node's agent streams it over gRPC."""
-    async with nodes.agent(node) as agent:
+    async with nodes.agent(node, groups) as agent:
         call = agent.Logs(request, timeout=STREAM_S)
         try:
             if request.follow:

@@ -85,11 +85,11 @@ class Streams:
             return Response(200, log, TEXT_TYPE)
         pod = await self.pod(target, request.query)
         if target.subresource == "log":
-            return await logs.respond(pod, request, self._nodes)
+            return await logs.respond(pod, request, self._nodes, target.groups)
         if request.method not in ("GET", "POST"):
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         if target.subresource == "portforward":
-            return self._portforward_upgrade(pod, request)
+            return self._portforward_upgrade(pod, target, request)
         return self._console_upgrade(pod, target, request)
 
     async def pod(self, target: Target, query: Query) -> Json:
@@ -111,6 +111,7 @@ class Streams:
             node = await self._get_object(replace(target, name=proxy_name.name))
             kubelet_port = str(trees.at(node, KUBELET_PORT_FIELD) or "")
             if proxy_name.port in ("", kubelet_port):
+                await self._nodes.wait_reachable(proxy_name.name, target.groups)
                 return self._kubelet_upgrade(node, replace(proxy_name, port=kubelet_port))
         upstream = await Upstreams(self._operations, self._rng).find(target)
         return Upgrade(Proxying(upstream, self._nodes).run)
@@ -133,12 +134,12 @@ class Streams:
         protocols = _offered_protocols(request)
 
         async def run(opening: Opening) -> None:
-            async with self._nodes.agent(node) as agent:
+            async with self._nodes.agent(node, target.groups) as agent:
                 await Session(start, protocols).run(agent, opening)
 
         return Upgrade(run)
 
-    def _portforward_upgrade(self, pod: Json, request: Request) -> Answer:
+    def _portforward_upgrade(self, pod: Json, target: Target, request: Request) -> Answer:
         from pybernetes.streaming.portforward import PortForward, ports_of
 
         node, start = forward_start(pod)
@@ -146,7 +147,7 @@ class Streams:
         session = PortForward(start, ports, _offered_protocols(request))
 
         async def run(opening: Opening) -> None:
-            async with self._nodes.agent(node) as agent:
+            async with self._nodes.agent(node, target.groups) as agent:
                 await session.run(agent, opening)
 
         return Upgrade(run)

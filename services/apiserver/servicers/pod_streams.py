@@ -8,7 +8,7 @@ and the block of `limited` is ended when it expires.
 """
 
 import codecs
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Collection, Coroutine
 from contextlib import aclosing, asynccontextmanager
 from typing import Any, Final
 
@@ -68,8 +68,8 @@ class PodStreams:
     @asynccontextmanager
     async def _admit_stream(
         self, request: Any, verb: str, query: Query, context: Context
-    ) -> AsyncIterator[tuple[Call, Json]]:
-        """Authorize and admit a stream; yield its `Call` and its pod.
+    ) -> AsyncIterator[tuple[Call, Json, Collection[str]]]:
+        """Authorize and admit a stream; yield its `Call`, its pod and its user's groups.
 
         The Call records the response for auditing. Its `start_stream` sends the response headers,
         and frees the request's seats in API Priority and Fairness.
@@ -81,7 +81,7 @@ class PodStreams:
         ref.name = request.name
         async with self._objects.authorized(ref, verb, context, query=query) as (call, target):
             try:
-                yield call, await self._streams.pod(target, query)
+                yield call, await self._streams.pod(target, query), target.groups
             except Disconnected as error:
                 raise Unavailable(str(error)) from None
 
@@ -90,8 +90,8 @@ class PodStreams:
         fields = ((field.name, str(value)) for field, value in request.ListFields())
         not_options = ("namespace", "name", "binary")
         query = Query([(name, value) for name, value in fields if name not in not_options])
-        async with self._admit_stream(request, "get", query, context) as (call, pod):
-            log = await logs.open_log(pod, query, self._nodes)
+        async with self._admit_stream(request, "get", query, context) as (call, pod, groups):
+            log = await logs.open_log(pod, query, self._nodes, groups)
             if log is None:
                 return call.record_response(204)
             decode = codecs.getincrementaldecoder("utf-8")("replace").decode
@@ -122,10 +122,14 @@ class PodStreams:
         parameters += [("command", argument) for argument in client_start.command]
         parameters += [(name, "true") for name, is_set in flags.items() if is_set]
         query = Query(parameters)
-        async with self._admit_stream(client_start, "create", query, context) as (call, pod):
+        async with self._admit_stream(client_start, "create", query, context) as (
+            call,
+            pod,
+            groups,
+        ):
             node, agent_start = console_start(pod, query, is_exec=is_exec)
             idle_timeout = Idle()
-            async with self._nodes.agent(node) as agent, idle_timeout.limited():
+            async with self._nodes.agent(node, groups) as agent, idle_timeout.limited():
                 session = await sessions.start_session(agent, agent_start)
                 try:
                     await call.start_stream(SWITCHING_PROTOCOLS)
@@ -159,11 +163,18 @@ class PodStreams:
         if not 0 < client_start.port <= PORT_MAX:
             raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {client_start.port}")
         query = Query([("ports", str(client_start.port))])
-        async with self._admit_stream(client_start, "create", query, context) as (call, pod):
+        async with self._admit_stream(client_start, "create", query, context) as (
+            call,
+            pod,
+            groups,
+        ):
             node, agent_start = forward_start(pod)
             agent_start.port = client_start.port
             idle_timeout = Idle()
-            async with self._nodes.agent(node) as agent, tunnel(agent, agent_start) as connection:
+            async with (
+                self._nodes.agent(node, groups) as agent,
+                tunnel(agent, agent_start) as connection,
+            ):
                 await call.start_stream(SWITCHING_PROTOCOLS)
                 async with idle_timeout.limited():
                     await _relay_both_ways(

@@ -109,7 +109,7 @@ async def connect(
 
     reader = Reader(etcd, caches)
     watches = Watches(caches, worker)
-    nodes = Nodes(served, reader, tls)
+    nodes = Nodes(served, reader, tls, config.node_faults)
     closing.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     closing.push_async_callback(webhooks.close)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from pybernetes.contracts import node_size
+from pybernetes.contracts import node_agents, node_size
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import boot_id, meminfo
 
@@ -19,6 +19,8 @@ HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 UID_MAP: Final = "/proc/self/uid_map"
 HOST_UID_MAP: Final = ["0", "0", "4294967295"]
 """The fields of `UID_MAP` outside any user namespace: every UID maps to itself."""
+REBOOTED: Final = "rebooted"
+"""The file whose modification time identifies the last boot after `pybernetes node stop`."""
 
 
 def measure(config: Config) -> Machine:
@@ -39,11 +41,20 @@ def measure(config: Config) -> Machine:
         os_image=_os_release().get("PRETTY_NAME", platform.system()),
         machine_id=machine_id,
         system_uuid=read_if_present("/sys/class/dmi/id/product_uuid") or machine_id,
-        boot_id=boot_id(),
+        boot_id=_node_boot_id(config.data_dir),
         architecture=platform.machine(),
         is_in_user_namespace=read_if_present(UID_MAP).split() not in ([], HOST_UID_MAP),
         huge_pages=_huge_pages(),
     )
+
+
+def _node_boot_id(data_dir: Path) -> str:
+    """Return the machine's boot ID, with another last group if the node has rebooted by itself."""
+    try:
+        rebooted_ns = (data_dir / REBOOTED).stat().st_mtime_ns
+    except FileNotFoundError:
+        return boot_id()
+    return f"{node_agents.machine_part(boot_id())}-{rebooted_ns % (1 << 48):012x}"
 
 
 def _huge_pages() -> dict[int, int]:

@@ -1,6 +1,6 @@
 """Stops and continues all processes of containers, on any runtime and without cgroups.
 
-`volumes/freezer.py` uses this to pause a pod while its volume is copied. `stop` repeatedly scans
+This pauses a pod while its volume is copied, and a whole node for a fault. `stop` repeatedly scans
 /proc for the containers' threads and signals those that still run, until two scans in a row show
 the same threads, all stopped. `confirm` later checks that none of them has run since.
 
@@ -13,9 +13,12 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
-from pybernetes.linux.files import names_in
+import msgspec
+
+from pybernetes.linux.files import names_in, replace_file
 from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.pids import read_proc_file, start_time
 
@@ -47,6 +50,29 @@ class Thread(NamedTuple):
 
 Threads = dict[int, Thread]
 """Threads by ID."""
+
+
+class Record:
+    """A file that lists stopped processes, so that the next agent can resume them."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def add(self, stopped: Stopped) -> None:
+        """Record processes that are about to be stopped. Raises OSError."""
+        replace_file(self._path, msgspec.json.encode(self._read() | stopped), fsync=False)
+
+    def resume(self) -> None:
+        """Continue the recorded processes, and forget them."""
+        resume(self._read())
+        if self._path.exists():  # on a read-only disk, even a missing file cannot be unlinked
+            self._path.unlink()
+
+    def _read(self) -> Stopped:
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=Stopped)
+        except (FileNotFoundError, msgspec.DecodeError):  # a power loss may have damaged it
+            return {}
 
 
 def stop(

@@ -2,6 +2,7 @@
 
 A run's termination message file is mounted into the container. A node shutdown puts a marker file
 beside it, so that a container that exits with 0 on its stop signal does not count as completed.
+So does a node's power loss, because Docker and containerd outlive it, and report a SIGKILL.
 """
 
 import os
@@ -28,6 +29,9 @@ from ..runtime.protocol import BoundMount, ContainerRuntime
 from ..volumes.files import MESSAGES
 
 RUNS_KEPT = 2
+# The suffixes of the marker files.
+INTERRUPTED = ".interrupted"
+POWERED_OFF = ".powered-off"
 
 
 def create_message_file(
@@ -58,22 +62,28 @@ def create_message_file(
 def mark_interrupted(pod_dir: Path, runs: Iterable[ContainerRun]) -> None:
     """Record that a shutdown is about to stop these runs. Raises OSError."""
     for run in runs:
-        path = _marker_path(pod_dir, run)
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
-        path.touch()
-        sync_directory(path.parent)
+        sync_directory(_create_marker(pod_dir, run, INTERRUPTED).parent)
+
+
+def mark_power_loss(pod_dir: Path, runs: Iterable[ContainerRun]) -> None:
+    """Record that `pybernetes node stop` is about to kill these runs. Raises OSError."""
+    for run in runs:
+        _create_marker(pod_dir, run, POWERED_OFF)
 
 
 def correct_for_reboot(pod_dir: Path, pod: Pod, observed: Observed) -> Observed:
     """Return a pod's observed state, corrected for the effects of a reboot.
 
-    A completed run that has a shutdown marker becomes a failed run. A run that the runtime has lost
-    is rebuilt from the pod's status.
+    A run with a marker gets an unknown exit. A run that the runtime has lost is rebuilt from the
+    pod's status.
     """
-    marked = (
-        run for run in reboot.completed_runs(pod, observed) if _marker_path(pod_dir, run).exists()
-    )
-    runs = [*map(reboot.as_interrupted, marked), *reboot.lost_runs(pod, observed)]
+    runs = [*reboot.lost_runs(pod, observed)]
+    for run in reboot.completed_runs(pod, observed):
+        if _marker_path(pod_dir, run, INTERRUPTED).exists():
+            runs.append(reboot.as_interrupted(run))
+    for run in reboot.killed_runs(observed):
+        if _marker_path(pod_dir, run, POWERED_OFF).exists():
+            runs.append(reboot.as_powered_off(run))
     return observed.with_runs(runs) if runs else observed
 
 
@@ -118,8 +128,15 @@ def _read_tail(path: Path) -> bytes:
         return b""
 
 
-def _marker_path(pod_dir: Path, run: ContainerRun) -> Path:
-    return _message_path(pod_dir, run.name, run.attempt).with_suffix(".interrupted")
+def _create_marker(pod_dir: Path, run: ContainerRun, suffix: str) -> Path:
+    path = _marker_path(pod_dir, run, suffix)
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
+    path.touch()
+    return path
+
+
+def _marker_path(pod_dir: Path, run: ContainerRun, suffix: str) -> Path:
+    return _message_path(pod_dir, run.name, run.attempt).with_suffix(suffix)
 
 
 def _message_path(pod_dir: Path, name: str, attempt: int) -> Path:

@@ -14,14 +14,11 @@ A freeze affects the pods that have a PVC, and has four steps:
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-import msgspec
-
 from pybernetes.api.core_v1 import Pod
-from pybernetes.linux.files import replace_file
 from pybernetes.machinery.errors import Internal, Unavailable
 from pybernetes.uninterrupted import in_thread
 
@@ -45,7 +42,7 @@ class Freezer:
         self.pods: Callable[[], Iterable[Pod]] = tuple
         """Returns the node's pods. It returns none until the agent replaces it at startup."""
         self._runtime = runtime
-        self._record_path = data_dir / RECORD
+        self._record = processes.Record(data_dir / RECORD)
         self._lock = asyncio.Lock()
         """Held during a freeze."""
         self._freeze_count = 0
@@ -100,19 +97,11 @@ class Freezer:
 
     def thaw(self) -> None:
         """Continue the processes that this agent or an earlier one has stopped."""
-        # The record is missing if nothing is paused, and a power loss may have damaged it.
-        with suppress(FileNotFoundError, msgspec.DecodeError):
-            processes.resume(
-                msgspec.json.decode(self._record_path.read_bytes(), type=processes.Stopped)
-            )
-            self._record_path.unlink()
+        self._record.resume()
 
     def _stop(self, pids: Collection[int], uids: Collection[str]) -> processes.Threads:
         """Pause the containers' processes, and the pods' exec commands."""
-        return processes.stop(pids, self._write_record, self._runtime.exec_pids(uids))
-
-    def _write_record(self, stopped: processes.Stopped) -> None:
-        replace_file(self._record_path, msgspec.json.encode(stopped), fsync=False)
+        return processes.stop(pids, self._record.add, self._runtime.exec_pids(uids))
 
     async def _wait_until_thawed(self, uid: str) -> None:
         while self._lock.locked() and (uid == _PV_REMOVAL or uid in self._affected_pods()):

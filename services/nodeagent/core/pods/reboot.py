@@ -21,6 +21,7 @@ from .restarts import should_restart
 
 LOST: Final = "The container could not be located after the node restarted"
 INTERRUPTED: Final = "The node shut down, and the container exited with code 0 on its stop signal"
+KILLED_CODE: Final = 137
 # The reason and exit code of a run that has ended while containerd was down. Source: containerd.
 CONTAINERD_UNKNOWN: Final = "Unknown"
 CONTAINERD_UNKNOWN_CODE: Final = 255
@@ -40,6 +41,19 @@ def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
 def as_interrupted(run: ContainerRun) -> ContainerRun:
     """Return a run as failed: it exited with 0 only because a shutdown told it to stop."""
     return replace(run, exit_code=UNKNOWN_CODE, reason=UNKNOWN, message=INTERRUPTED)
+
+
+def killed_runs(observed: Observed) -> Iterator[ContainerRun]:
+    """Yield the runs whose exit by SIGKILL the runtime has seen."""
+    for history in observed.runs.values():
+        for run in history:
+            if run.phase is Phase.EXITED and run.exit_code == KILLED_CODE and run.reason != UNKNOWN:
+                yield run
+
+
+def as_powered_off(run: ContainerRun) -> ContainerRun:
+    """Return a killed run as it would look after a power loss, when nothing sees its exit."""
+    return replace(run, finished_at=run.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN)
 
 
 def as_in_containerd(observed: Observed) -> Observed:

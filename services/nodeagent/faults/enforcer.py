@@ -1,0 +1,148 @@
+"""Enforces the faults of the agent's own node. The proxy makes the node's packets vanish.
+
+An agent that starts on a node that is down is a *standby*: it only keeps the node down, and waits.
+An agent never changes its role. It kills itself instead, and the supervisor starts the next one.
+
+    the node is   a working agent                        a standby
+    stopped       kills the containers and itself        kills what the last agent has missed
+    paused        freezes the containers and itself      keeps the containers frozen
+    up            thaws the containers                   kills itself
+
+A working agent boots the node when it starts, if the node has lost its power.
+
+A working agent that is cut from the control plane closes the `Gate` of its API client. One that is
+cut from the host, on whose network it runs, sends each probe from inside the probed pod.
+"""
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import NoReturn
+
+from pybernetes import own_process
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.gate import Gate
+from pybernetes.component import fault_directory, fault_enforcer
+from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Kind, NodeFaults
+from pybernetes.linux import rootless_network
+from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.logs import get_logger
+from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
+from pybernetes.uninterrupted import in_thread
+
+from ..config import Config
+from ..runtime import localhost
+from ..runtime.protocol import ContainerRuntime
+from .power import Power, thaw
+
+log = get_logger("faults")
+
+
+class OwnFaults:
+    """The `Enforcer` of a node agent."""
+
+    def __init__(
+        self, config: Config, runtime: ContainerRuntime, gate: Gate, *, is_standby: bool
+    ) -> None:
+        self.pods: Callable[[], Iterable[Pod]] = tuple
+        """Returns the node's pods; none in a standby."""
+        self.pod_ips: Mapping[str, str] = {}
+        """The IP of each pod, by UID."""
+        self._config = config
+        self._node = config.node_name
+        self._runtime = runtime
+        self._gate = gate
+        self._power = Power(config.data_dir, runtime)
+        self._is_standby = is_standby
+        self._is_cut_from_host = False
+
+    def serving(self, tasks: asyncio.TaskGroup) -> AbstractAsyncContextManager[None]:
+        """Return a context in which the node's faults are enforced."""
+        name = fault_directory.agent_name(self._node)
+        return fault_enforcer.serving(self._config.node_faults, name, self, tasks)
+
+    async def refusal(self, faults: NodeFaults) -> str:
+        """Return why this node can be neither the subject nor the peer of a fault; else ""."""
+        runtime = self._runtime
+        if not own_process.is_claimed:
+            return "its agent runs inside the test's process; use a cluster with processes=True"
+        if runtime.name == "fake":
+            return ""
+        if failure := rootless_network.failure(self._config.rootless_network):
+            return (
+                f"its pods run under the tracer and have no network to cut ({failure});"
+                " `pybernetes doctor` says how to allow user namespaces"
+            )
+        if runtime.shares_network:
+            return f"its pods share the host's network, which cannot be cut; run `{USE_FULL}`"
+        if not runtime.uses_bridge:
+            return "another CNI plugin connects its pods; remove that plugin's configuration"
+        if not runtime.has_node_network and (pod := await self._host_network_pod()):
+            return (
+                f"the hostNetwork pod {pod} shares the host's network, which cannot be cut; delete"
+                f" it, or give each node a network with `{RESTART} --strict --runtime process`"
+            )
+        return ""
+
+    async def _host_network_pod(self) -> str:
+        """Return the name of a running hostNetwork pod, or "" if there is none."""
+        for pod in [pod for pod in self.pods() if pod.spec.host_network]:
+            if (await self._runtime.inspect(pod.metadata.uid)).running():
+                return f"{pod.metadata.namespace}/{pod.metadata.name}"
+        return ""
+
+    async def enforce(self, faults: NodeFaults) -> None:
+        """Bring the node into its state; see the module's table. Raises OSError."""
+        self._gate.set_closed(faults.is_cut(self._node, CONTROL_PLANE))
+        self._is_cut_from_host = faults.is_cut(self._node, OUTSIDE)
+        if faults.has(Kind.STOP, self._node):
+            await self._power.cut()
+            if not self._is_standby:
+                _kill_self("the node has lost its power")
+        elif faults.has(Kind.PAUSE, self._node):
+            await self._power.freeze()
+            if not self._is_standby:
+                # The command gets its response first.
+                asyncio.get_running_loop().call_soon(self._freeze_self)
+        elif self._is_standby:
+            _kill_self("the node is healed")
+        else:
+            thaw(self._config.data_dir)
+
+    def _freeze_self(self) -> None:
+        """Stop this process until it gets SIGCONT and the node is no longer paused."""
+        while fault_directory.read(self._config.node_faults).has(Kind.PAUSE, self._node):
+            os.kill(os.getpid(), signal.SIGSTOP)
+
+    async def socket_for(self, host: str) -> socket.socket | None:
+        """Return the socket for a probe or a hook, as `ContainerRuntime.socket_for` does."""
+        if self._is_cut_from_host and (namespace := await self._namespace_of(host)):
+            return await in_thread(self._socket_inside, namespace)
+        return await self._runtime.socket_for(host)
+
+    async def _namespace_of(self, ip: str) -> Path | None:
+        """Return the network namespace of this node's running pod with that IP, if there is one."""
+        for uid in [uid for uid, pod_ip in self.pod_ips.items() if pod_ip == ip]:
+            for run in (await self._runtime.inspect(uid)).running():
+                return Path(f"/proc/{run.pid}/ns/net")
+        return None
+
+    def _socket_inside(self, namespace: Path) -> socket.socket:
+        config = self._config
+        holder = RootlessNetwork.find(
+            config.rootless_network, config.cluster_cidr, config.service_cidr
+        )
+        if holder is None:
+            return localhost.socket_inside(namespace, socket.AF_INET)
+        return holder.socket_inside(namespace, socket.AF_INET)
+
+
+def _kill_self(reason: str) -> NoReturn:
+    """End this process without a shutdown, which could report or restart something."""
+    log.info("exiting", why=reason)
+    os.kill(os.getpid(), signal.SIGKILL)
+    raise AssertionError("SIGKILL was ignored")
