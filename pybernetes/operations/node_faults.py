@@ -17,7 +17,6 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
 from ipaddress import IPv4Network
 
 from pybernetes.cluster import launch, rootless, run_dir
@@ -112,7 +111,7 @@ def _new_fault(spec: ClusterSpec, kind: Kind, nodes: Sequence[str], peers: Seque
         raise ClusterError(f"{min(on_both_sides)} cannot be isolated from itself")
     if CONTROL_PLANE_PEER in peers:
         sides.add(CONTROL_PLANE)
-    since = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     return Fault(kind, frozenset(nodes), frozenset(sides), since)
 
 

@@ -102,13 +102,12 @@ class Nodes:
 
         Differs: administrators reach an isolated node, to see the other half of a split brain.
         """
-        try:
-            async with asyncio.timeout(LIMITS.connect_timeout_s):
-                while fault := _cutting_fault(self.faults(), node_name, groups):
-                    await asyncio.sleep(SYN_RETRY_S)
-        except TimeoutError:
-            text = f"error dialing backend: dial tcp: i/o timeout ({fault})"
-            raise errors.Unavailable(text) from None
+        waited_s = 0.0
+        while fault := _cutting_fault(self.faults(), node_name, groups):
+            if waited_s >= LIMITS.connect_timeout_s:
+                raise errors.Unavailable(f"error dialing backend: dial tcp: i/o timeout ({fault})")
+            await asyncio.sleep(SYN_RETRY_S)
+            waited_s += SYN_RETRY_S
 
     def faults(self) -> NodeFaults:
         """Return the active faults of `pybernetes node`. Raises Internal."""
