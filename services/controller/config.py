@@ -101,8 +101,11 @@ class Config(ComponentOptions):
     )
 
     def __post_init__(self) -> None:
-        """Raise ValueError for out-of-range values and unknown controller names."""
+        """Apply the defaults of --strict, then validate. Raises ValueError."""
         ComponentOptions.__post_init__(self)
+        has_longer_grace = self.strict and self.release.minor >= KUBERNETES_GRACE_SINCE_MINOR
+        if has_longer_grace and is_unset(self.node_monitor_grace_s):
+            object.__setattr__(self, "node_monitor_grace_s", KUBERNETES_GRACE_S)
         # ACCOUNTS has a key for each controller: its name without `-controller`.
         for entry in self.controllers:
             if entry != "*" and _controller_name(entry) not in ACCOUNTS:
@@ -136,14 +139,6 @@ class Config(ComponentOptions):
         ):
             if (getattr(self, name) or 0) < 0:
                 raise ValueError(f"{_flag(name)}: must be 0 or more")
-
-    @property
-    def heartbeat_grace_s(self) -> float:
-        """The value of --node-monitor-grace-s, or its default."""
-        has_longer_default = self.strict and self.release.minor >= KUBERNETES_GRACE_SINCE_MINOR
-        if has_longer_default and is_unset(self.node_monitor_grace_s):
-            return KUBERNETES_GRACE_S
-        return float(self.node_monitor_grace_s)
 
     def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.

@@ -46,7 +46,7 @@ class _Monitor:
 
     def __init__(self, context: ControllerContext, config: Config) -> None:
         self._context = context
-        self._grace_s = config.heartbeat_grace_s
+        self._grace_s = config.node_monitor_grace_s
         self._heartbeat_times: dict[str, datetime] = {}
         self._uids: dict[str, str] = {}
         """The uid of each node that has been reconciled, by name."""

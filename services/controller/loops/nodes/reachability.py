@@ -35,7 +35,7 @@ class Reachability:
     def __init__(self, context: ControllerContext, config: Config) -> None:
         self._client = context.client
         self._clock = context.clock
-        self._period_s = min(config.node_monitor_period_s, config.heartbeat_grace_s / 4)
+        self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
         self._reachable_since = context.clock.now()
         self._responded_monotonic_s = _NEVER
         """The monotonic time of the last response."""

@@ -45,7 +45,7 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
             now=now,
             default_toleration_s=config.default_toleration_s,
             controlled_toleration_s=config.controlled_pod_toleration_s,
-            not_before=reachability.since() + timedelta(seconds=config.heartbeat_grace_s),
+            not_before=reachability.since() + timedelta(seconds=config.node_monitor_grace_s),
         )
         if taints:
             first_seen[name] = since

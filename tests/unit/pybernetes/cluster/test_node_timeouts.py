@@ -24,7 +24,7 @@ def timeouts(spec, environ):
         for config, name in ((ControllerConfig, "controller"), (ApiServerConfig, "apiserver"))
     )
     toleration_s = apiserver.controlled_pod_toleration_s or apiserver.default_toleration_s
-    return controller.heartbeat_grace_s, toleration_s
+    return controller.node_monitor_grace_s, toleration_s
 
 
 @pytest.mark.parametrize(("strict", "expected"), [(False, (8, 5)), (True, (50, 300))])
