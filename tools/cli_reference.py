@@ -96,7 +96,8 @@ def _shared_rows(sections: list[_Section]) -> list[str]:
     """Return the list items that are printed once, under "Shared flags"."""
     counts = Counter[str]()
     for section in sections:
-        counts.update(_row(action) for action in _documented_actions(section.parser._actions))
+        actions = _documented_actions(section.parser._actions)
+        counts.update(_row(action) for action in actions if action.option_strings)
     return [row for row, count in counts.items() if count >= SHARED_MIN and "--json" not in row]
 
 
