@@ -83,6 +83,13 @@ def _run_in_container(container: Container, _: argparse.Namespace, inner_argv: l
         container.run(inner_argv)
 
 
+def _run_while_up(container: Container, _: argparse.Namespace, inner_argv: list[str]) -> None:
+    """Run a command that needs a running cluster."""
+    if not container.is_running():
+        raise ClusterError("this cluster is down; start it with `pybernetes up`")
+    container.run(inner_argv)
+
+
 def _doctor(container: Container, arguments: argparse.Namespace, inner_argv: list[str]) -> int:
     if not container.is_running():  # check only the host, as if it had no cluster
         from pybernetes.operations.doctor import report
@@ -263,6 +270,7 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
 HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | None]] = {
     "why": _run_in_container,
     "rotate": _run_in_container,
+    "node": _run_while_up,
     "images": _images,
     "doctor": _doctor,
     "status": _status,

@@ -99,7 +99,8 @@ def heal(spec: ClusterSpec, nodes: Sequence[str] = (), selector: str = "") -> li
             before = _read(spec, if_damaged=NodeFaults())
             after = NodeFaults()
             healed = {node for fault in before.faults for node in fault.nodes}
-            names = [*healed, *local_nodes(spec)]
+            # Without a record, an earlier command may have been interrupted.
+            names = [*(healed or local_nodes(spec))]
         _change(spec, before, after, names)
     return sorted(healed)
 
@@ -150,20 +151,30 @@ def _change(
 ) -> None:
     """Record the faults `after`, and have them enforced for these nodes."""
     fault_directory.write(spec.faults, after)
+    early = {node for node in nodes if _acts_before_proxy(node, before, after)}
+    _apply(spec, _agents_of(spec, early))
+    _apply(spec, _proxy_of(spec))
+    late = set(nodes) - early
     for node, number in local_nodes(spec).items():
-        if node in nodes:
-            _set_agent_paused(spec, f"node-{number}", is_paused=after.has(Kind.PAUSE, node))
-    # The agent of a node that stays paused is frozen. It reads the record when it is healed.
-    newly_paused = {node for node in nodes if not before.has(Kind.PAUSE, node)}
-    awake = [node for node in nodes if node in newly_paused or not after.has(Kind.PAUSE, node)]
-    early = [node for node in awake if _acts_before_proxy(node, before, after)]
-    late = [node for node in awake if node not in early]
-    for enforcers in (_agents_of(spec, early), _proxy_of(spec), _agents_of(spec, late)):
-        for enforcer, reason in _ask(spec, enforcers, APPLY).items():
-            raise ClusterError(
-                f"{enforcer}: {reason}\nThe change is incomplete. Repeat the command, or run"
-                " `pybernetes node heal`."
-            )
+        if node not in late:
+            continue
+        # The marker keeps the supervisor from restarting an agent that freezes itself.
+        marker = run_dir.pause_marker(spec.run, f"node-{number}")
+        if not after.has(Kind.PAUSE, node):
+            _wake_agent(spec, f"node-{number}")
+        elif marker.exists():  # the agent is frozen already, and cannot answer
+            late.remove(node)
+        else:
+            marker.touch()
+    _apply(spec, _agents_of(spec, late))
+
+
+def _apply(spec: ClusterSpec, enforcers: Sequence[str]) -> None:
+    for enforcer, reason in _ask(spec, enforcers, APPLY).items():
+        raise ClusterError(
+            f"{enforcer}: {reason}\nThe change is incomplete. Repeat the command, or run"
+            " `pybernetes node heal`."
+        )
 
 
 def _acts_before_proxy(node: str, before: NodeFaults, after: NodeFaults) -> bool:
@@ -175,16 +186,12 @@ def _acts_before_proxy(node: str, before: NodeFaults, after: NodeFaults) -> bool
     return after.is_cut(node, OUTSIDE) and not before.is_down(node)  # or probes would fail
 
 
-def _set_agent_paused(spec: ClusterSpec, process: str, *, is_paused: bool) -> None:
-    """Keep the supervisor from restarting an agent that freezes itself, or wake that agent."""
-    marker = run_dir.pause_marker(spec.run, process)
-    if is_paused:
-        marker.touch()
-        return
-    if marker.exists() and (pid := run_dir.pid_of(spec.run, process)):
+def _wake_agent(spec: ClusterSpec, process: str) -> None:
+    """Let an agent continue if it has frozen itself."""
+    if pid := run_dir.pid_of(spec.run, process):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGCONT)
-    marker.unlink(missing_ok=True)
+    run_dir.pause_marker(spec.run, process).unlink(missing_ok=True)
 
 
 def _nodes_in(fault: Fault) -> frozenset[str]:

@@ -396,6 +396,7 @@ def _connect_dependencies(
 
 
 def _connect_faults(faults: OwnFaults, pod_parts: _PodParts) -> None:
+    faults.on_resumed = pod_parts.freezer.note_node_pause
     faults.pods = pod_parts.manager.pods
     faults.pod_ips = pod_parts.actions.addresses.by_pod
     pod_parts.actions.prober.socket_for = faults.socket_for

@@ -52,6 +52,8 @@ class OwnFaults:
         """Returns the node's pods; none in a standby."""
         self.pod_ips: Mapping[str, str] = {}
         """The IP of each pod, by UID."""
+        self.on_resumed: Callable[[], None] = lambda: None
+        """A hook that is called when a pause has ended."""
         self._config = config
         self._node = config.node_name
         self._runtime = runtime
@@ -115,8 +117,12 @@ class OwnFaults:
 
     def _freeze_self(self) -> None:
         """Stop this process until it gets SIGCONT and the node is no longer paused."""
-        while fault_directory.read(self._config.node_faults).has(Kind.PAUSE, self._node):
+        faults_dir = self._config.node_faults
+        while (faults := fault_directory.read(faults_dir)).has(Kind.PAUSE, self._node):
             os.kill(os.getpid(), signal.SIGSTOP)
+        self.on_resumed()
+        if not faults.is_down(self._node):
+            thaw(self._config.data_dir)  # before the overdue probes run
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return the socket for a probe or a hook, as `ContainerRuntime.socket_for` does."""

@@ -47,6 +47,7 @@ class Freezer:
         """Held during a freeze."""
         self._freeze_count = 0
         """The number of freezes that have begun."""
+        self._node_pause_count = 0
         self._busy: Counter[str] = Counter()
         """The number of active `changing` blocks, by pod UID or `_PV_REMOVAL`."""
         self._block_finished = asyncio.Event()
@@ -70,9 +71,15 @@ class Freezer:
         while True:
             await self._wait_until_thawed(uid)
             count_before = self._freeze_count
+            node_pauses_before = self._node_pause_count
             result = await probe()
-            if count_before == self._freeze_count or uid not in self._affected_pods():
+            was_frozen = count_before != self._freeze_count and uid in self._affected_pods()
+            if not was_frozen and node_pauses_before == self._node_pause_count:
                 return result
+
+    def note_node_pause(self) -> None:
+        """Repeat the probes in progress, because `pybernetes node pause` has frozen all pods."""
+        self._node_pause_count += 1
 
     @asynccontextmanager
     async def frozen(self) -> AsyncIterator[int]:
