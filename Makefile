@@ -188,7 +188,7 @@ screenshots: clients console-tools  ## save a picture of each view of the consol
 	SCREENSHOTS=dist/screenshots $(BIN)/pytest -q tests/integration/console/test_page.py tests/integration/console/test_tasks.py
 
 chaos: RUNTIME = process
-chaos: setup  ## kill, freeze and reboot a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)
+chaos: setup  ## break the services and nodes of a new cluster under load, and reboot it (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)
 	$(BIN)/python -m tests.support$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
 		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE))
 
@@ -226,6 +226,33 @@ down: $(PROGRAM)  ## stop the local cluster; its data is kept
 
 status: $(PROGRAM)  ## show the local cluster's processes
 	$(BIN)/pybernetes status
+
+# What `make kill`, `make freeze` and `make node-*` hit. Neither make nor the shell expands these.
+unexport SERVICE NODE SELECTOR FROM
+quoted = '$(subst ','\'',$(1))'
+SERVICE_WORD = $(call quoted,$(or $(value SERVICE),$(error name a process, as in SERVICE=apiserver; `make status` lists them)))
+NODE_WORDS = $(if $(value SELECTOR),--selector=$(call quoted,$(value SELECTOR))) \
+	$(foreach peer,$(value FROM),--from=$(call quoted,$(peer))) \
+	$(if $(value NODE),-- $(foreach node,$(value NODE),$(call quoted,$(node))))
+
+.PHONY: kill freeze node-stop node-pause node-isolate node-heal
+kill: $(PROGRAM)  ## kill a process of the local cluster; it is restarted (SERVICE=apiserver)
+	$(BIN)/pybernetes chaos kill -- $(SERVICE_WORD)
+
+freeze: $(PROGRAM)  ## freeze a process of the local cluster; Ctrl-C thaws it (SERVICE=scheduler SECONDS=60)
+	$(BIN)/pybernetes chaos freeze --seconds=$(call quoted,$(SECONDS)) -- $(SERVICE_WORD)
+
+node-stop: $(PROGRAM)  ## cut the power of nodes of the local cluster (NODE='node-1 node-2' or SELECTOR=KEY=VALUE)
+	$(BIN)/pybernetes node stop $(NODE_WORDS)
+
+node-pause: $(PROGRAM)  ## freeze nodes of the local cluster (NODE=node-2 or SELECTOR=KEY=VALUE)
+	$(BIN)/pybernetes node pause $(NODE_WORDS)
+
+node-isolate: $(PROGRAM)  ## cut nodes of the local cluster off (NODE=node-2 or SELECTOR=KEY=VALUE; FROM=node-1|control-plane)
+	$(BIN)/pybernetes node isolate $(NODE_WORDS)
+
+node-heal: $(PROGRAM)  ## end the node faults of the local cluster (all, or NODE=node-2 or SELECTOR=KEY=VALUE)
+	$(BIN)/pybernetes node heal $(NODE_WORDS)
 
 # Every cluster's directory has a cluster.json or an in-docker.json.
 demo: DEMO_STORES = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,3)

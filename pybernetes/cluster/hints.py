@@ -31,6 +31,8 @@ COMMANDS = (
     "images",
     "build",
     "save",
+    "chaos kill",
+    "chaos freeze",
     "chaos",
     "monitoring",
     "backup",

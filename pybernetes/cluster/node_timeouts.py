@@ -5,6 +5,8 @@ cluster and a strict one keep the services' defaults, which environment variable
 are Kubernetes' timeouts, except that only a strict controller has the 50 s grace period of 1.32.
 """
 
+from collections.abc import Mapping
+
 from .spec import ClusterSpec
 
 NODE_MONITOR_GRACE_S = 8
@@ -18,6 +20,16 @@ VARIABLES = (
     "PYBERNETES_APISERVER_DEFAULT_TOLERATION_S",
 )
 """The environment variables with which a test shortens the timeouts of a strict cluster."""
+KUBERNETES_TIMEOUTS_S = (50.0, 300.0)
+"""Kubernetes' values for the VARIABLES."""
+
+
+def timeouts_s(spec: ClusterSpec, environ: Mapping[str, str]) -> tuple[float, float]:
+    """Return the grace period and the toleration of a Deployment's pod, given the VARIABLES."""
+    if not (spec.machine or spec.strict):
+        return NODE_MONITOR_GRACE_S, TOLERATION_S
+    grace_s, toleration_s = map(environ.get, VARIABLES, KUBERNETES_TIMEOUTS_S)
+    return float(grace_s), float(toleration_s)
 
 
 def controller_flags(spec: ClusterSpec) -> tuple[str, ...]:

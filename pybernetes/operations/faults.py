@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
@@ -15,6 +15,8 @@ from typing import Self
 from pybernetes.cluster import forks, run_dir
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import Kind
 from pybernetes.linux.files import allocate
 
 from . import activity
@@ -32,6 +34,10 @@ class NotRunning(ClusterError):
     """The process is down at the moment."""
 
 
+class Paused(ClusterError):
+    """The process is part of a fault that only its originator should end."""
+
+
 def targets(spec: ClusterSpec) -> list[str]:
     """Return the names of a cluster's processes."""
     return [*(process.name for process in processes(spec)), SUPERVISOR]
@@ -42,6 +48,25 @@ def check_target(spec: ClusterSpec, name: str) -> None:
     if name not in targets(spec):
         names = ", ".join(f'"{target}"' for target in targets(spec))
         raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {names}')
+
+
+def agents_of(spec: ClusterSpec, nodes: Collection[str]) -> set[str]:
+    """Return the process names of these Nodes' agents. Simulated nodes have none of their own."""
+    return {f"node-{number}" for number in spec.node_numbers if spec.node_name(number) in nodes}
+
+
+def check_node_is_up(spec: ClusterSpec, name: str) -> None:
+    """Raise Paused if a process is the agent of a stopped or paused node."""
+    for fault in fault_directory.read(spec.faults).faults:
+        if fault.kind is not Kind.ISOLATE and name in agents_of(spec, fault.nodes):
+            raise Paused(fault.describe())
+
+
+def check_not_paused(spec: ClusterSpec, name: str) -> None:
+    """Raise Paused if a process is paused, or its node is stopped or paused."""
+    check_node_is_up(spec, name)
+    if run_dir.pause_marker(spec.run, name).exists():
+        raise Paused(f"{name} is paused")
 
 
 def wait_running(spec: ClusterSpec, name: str) -> None:

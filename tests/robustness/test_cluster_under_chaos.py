@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.operations.chaos.schedule import KINDS
+from pybernetes.operations.chaos.schedule import NODE_KINDS, PROCESS_KINDS
 from tests.support.chaos.check import CHECKERS, violations
 from tests.support.chaos.run import Plan, run
 
@@ -15,7 +15,9 @@ SLOWDOWN = 3
 def test_invariants_hold_under_chaos(tmp_path):
     result = run(Plan(seed=12, seconds=12, transport="grpcio", slowdown=SLOWDOWN), tmp_path, print)
     assert violations(result.history) == {}
-    assert {each.fault.kind for each in result.outcomes} == {*KINDS, *Plan().reboots}
+    kinds = {each.fault.kind for each in result.outcomes}
+    assert kinds.issuperset({*PROCESS_KINDS, *Plan().reboots})
+    assert kinds.intersection(NODE_KINDS)
     assert "kill supervisor" in {each.fault.label for each in result.outcomes}
     assert result.history.writes
     assert result.history.entries
@@ -32,5 +34,5 @@ def test_invariants_hold_under_chaos_on_h2(tmp_path):
 
 def test_each_checker_detects_its_injected_bug(tmp_path):
     """`make chaos PLANT=I4` injects a single bug."""
-    plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS), slowdown=SLOWDOWN)
+    plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS), node_kinds=(), slowdown=SLOWDOWN)
     assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)

@@ -1,30 +1,54 @@
 """Injects a schedule of faults, and measures each target's recovery time.
 
-A fault kills a process, freezes it, or fills the disk. The cluster's supervisor process restarts
-killed services. If the supervisor itself is killed, the injector restarts it with `pybernetes up`.
+The cluster's supervisor process restarts killed services. If the supervisor itself is killed, the
+injector restarts it with `pybernetes up`.
+
+The injector ends only its own faults. It therefore skips a process that somebody has paused, and a
+node that has a fault already.
 """
 
 import asyncio
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
 
 import orjson
 
+from pybernetes import uninterrupted
+from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import format_names
+from pybernetes.machinery.errors import ApiError
 from pybernetes.tasks import TaskGroup
 
-from .. import faults
-from ..faults import SUPERVISOR, NotRunning
+from .. import faults, node_faults
+from ..faults import SUPERVISOR, NotRunning, Paused
+from . import nodes, pods
 from .report import Outcome
-from .schedule import DISK, FREEZE, KILL, Fault
+from .schedule import APPLICATION_KINDS, DISK, FREEZE, KILL, KILL_POD, Fault
 
 RECOVERY_TIMEOUT_S = 120.0
 RETRY_S = 0.1
 """The retry interval for reaching or starting a supervisor, and for refilling freed disk space."""
+BEGIN_TIMEOUT_S = 15.0
+"""How long an application fault is retried, while process faults keep it from beginning."""
+SETTLE_S = 3.0
+"""The minimum pause between the recovery from one application fault and the next fault."""
+POLL_S = 0.2
+
+T = TypeVar("T")
+
+
+class Skipped(Exception):
+    """An application fault cannot begin."""
 
 
 class Injector:
@@ -38,72 +62,187 @@ class Injector:
         spec: ClusterSpec,
         log: Callable[[str], None],
         command: Sequence[str] = faults.PYBERNETES,
+        namespace: str = "default",
     ) -> None:
-        """`log` receives progress lines; `command` is how to run `pybernetes`."""
+        """`log` receives progress lines; `command` is how to run `pybernetes`.
+
+        `namespace` has the pods to kill.
+        """
         self._spec = spec
         self._log = log
         self._command = command
         self._restart_lock = asyncio.Lock()
-        self._started_s = 0.0
+        self._namespace = namespace
         self._unfinished_faults = 0
+        self.started_s = time.monotonic()
         self.outcomes: list[Outcome] = []
         self.all_ended = asyncio.Event()
         """Set when the last fault has ended; the cluster may still be recovering."""
 
     async def run(self, schedule: Sequence[Fault]) -> None:
-        """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
-        self._started_s = time.monotonic()
+        """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S.
+
+        Raises an ExceptionGroup with a ClusterError if a node cannot be healed.
+        """
+        self.started_s = time.monotonic()
         self._unfinished_faults = len(schedule)
+        application_faults = [fault for fault in schedule if fault.kind in APPLICATION_KINDS]
         try:
             async with TaskGroup() as tasks:
                 for fault in schedule:
-                    tasks.create_task(self._inject(fault))
-        except asyncio.CancelledError:
-            await self._replace_supervisor()  # in case a fault has killed it
+                    if fault.kind not in APPLICATION_KINDS:
+                        tasks.create_task(self._inject_process_fault(fault))
+                if application_faults:
+                    tasks.create_task(self._inject_in_turn(application_faults))
+        except (asyncio.CancelledError, ExceptionGroup):
+            await uninterrupted.finish(self._replace_supervisor())  # a fault may have killed it
             raise
-        self.all_ended.set()  # for an empty schedule; otherwise `_inject` has set it
+        self.all_ended.set()  # for an empty schedule, or one that was given up
 
-    async def _inject(self, fault: Fault) -> None:
-        await asyncio.sleep(self._started_s + fault.at_s - time.monotonic())
+    async def _inject_process_fault(self, fault: Fault) -> None:
+        await self._sleep_until(fault.at_s)
         started_s = time.monotonic()
         try:
-            killed_pid = await self._apply_fault(fault)
+            if fault.kind != DISK:
+                faults.check_not_paused(self._spec, fault.target)
+            killed_pid = await self._apply_process_fault(fault)
         except NotRunning:
-            self._log_progress(f"{fault.label}: skipped, it is not running")
+            self.log_progress(f"{fault.label}: skipped, it is not running")
+            return
+        except Paused as error:
+            self.log_progress(f"{fault.label}: skipped, {error}")
             return
         finally:
-            self._unfinished_faults -= 1
-            if not self._unfinished_faults:
-                self.all_ended.set()
-        ended_s = time.monotonic()
-        recovered_s = math.inf  # stays infinite if the target does not recover in time
-        with suppress(TimeoutError):
-            async with asyncio.timeout(RECOVERY_TIMEOUT_S):
-                if (fault.kind, fault.target) == (KILL, SUPERVISOR):
-                    await self._replace_supervisor()
-                await self._wait_until(
-                    lambda status: self._has_recovered(status, fault.target, killed_pid)
-                )
-                recovered_s = time.monotonic()
-        self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
+            self._count_end()
 
-    async def _apply_fault(self, fault: Fault) -> int:
+        async def recover() -> None:
+            if (fault.kind, fault.target) == (KILL, SUPERVISOR):
+                await self._replace_supervisor()
+            await self._wait_until(
+                lambda status: self._has_recovered(status, fault.target, killed_pid)
+            )
+
+        await self._record_recovery(fault, started_s, recover)
+
+    async def _apply_process_fault(self, fault: Fault) -> int:
         """Inject a fault for its duration; return the pid of the killed process, or 0."""
         killed_pid = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
         if fault.kind == FREEZE:
             faults.freeze(self._spec, fault.target)
-        self._log_progress(
-            fault.label + (f" for {fault.duration_s:.1f} s" if fault.duration_s else "")
-        )
         try:
+            self.log_progress(fault.description)
             if fault.kind == DISK:
                 await self._keep_disk_full(fault.duration_s)
             else:
                 await asyncio.sleep(fault.duration_s)
         finally:
             if fault.kind == FREEZE:
-                faults.thaw(self._spec, fault.target)
+                with suppress(Paused):  # meanwhile, it has been paused for longer
+                    faults.check_not_paused(self._spec, fault.target)
+                    faults.thaw(self._spec, fault.target)
         return killed_pid
+
+    async def _inject_in_turn(self, application_faults: Sequence[Fault]) -> None:
+        """Begin each fault only after the recovery from the last, so that they never add up."""
+        async with connect(self._spec.kubeconfig) as client:
+            earliest_s = 0.0
+            for number, fault in enumerate(application_faults, start=1):
+                await self._sleep_until(max(fault.at_s, earliest_s))
+                inject = self._kill_pod if fault.kind == KILL_POD else self._fail_nodes
+                try:
+                    outcome = await inject(client, fault)
+                except Skipped as reason:
+                    self.log_progress(f"{fault.label}: skipped, {reason}")
+                    continue
+                if math.isinf(outcome.recovered_s):
+                    self.log_progress(f"{outcome.fault.label}: no recovery, so the rest is skipped")
+                    self._count_end(len(application_faults) - number)
+                    return
+                earliest_s = outcome.recovered_s + SETTLE_S - self.started_s
+
+    async def _kill_pod(self, client: ObjectsClient, fault: Fault) -> Outcome:
+        started_s = time.monotonic()
+        selection = pods.Selection(client, self._namespace, fault.target)
+        try:
+            victim = await _begin(partial(selection.choose, fault.position))
+            await _begin(partial(selection.kill, victim))
+        finally:
+            self._count_end()
+        fault = replace(fault, target=victim.metadata.name)
+        self.log_progress(fault.description)
+        return await self._record_recovery(fault, started_s, lambda: _poll(selection.is_replaced))
+
+    async def _fail_nodes(self, client: ObjectsClient, fault: Fault) -> Outcome:
+        started_s = time.monotonic()
+        try:
+            await self._hold_node_fault(fault)
+        finally:
+            self._count_end()
+
+        async def recover() -> None:
+            await self._wait_until(partial(self._are_agents_ready, fault))
+            await _poll(partial(nodes.are_ready, client, fault.nodes))
+
+        return await self._record_recovery(fault, started_s, recover)
+
+    async def _hold_node_fault(self, fault: Fault) -> None:
+        """Cause a node fault, and heal it after its duration. Raises Skipped, ClusterError."""
+        # Healing a node would end every fault that names it, and thaw its agent.
+        if taken := self._faulty_sides().intersection(fault.nodes):
+            raise Skipped(f"another fault involves {format_names(taken)}")
+        try:
+            for agent in faults.agents_of(self._spec, fault.nodes):
+                faults.check_not_paused(self._spec, agent)
+        except Paused as error:
+            raise Skipped(str(error)) from error
+        try:
+            await _begin(partial(uninterrupted.in_thread, nodes.cause, self._spec, fault))
+            self.log_progress(fault.description)
+            await asyncio.sleep(fault.duration_s)
+        finally:
+            if self._faulty_sides().intersection(fault.nodes):  # even after a failed attempt
+                await uninterrupted.finish(self._heal(fault.nodes))
+
+    def _faulty_sides(self) -> set[str]:
+        return fault_directory.read(self._spec.faults).sides()
+
+    async def _heal(self, names: Sequence[str]) -> None:
+        """Retry while process faults are in the way. Raises ClusterError."""
+        deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
+        while launch.exists(self._spec):  # `down` ends all faults
+            try:
+                await asyncio.to_thread(node_faults.heal, self._spec, names)
+            except ClusterError as error:
+                if time.monotonic() > deadline_s:
+                    # An interrupted run would not report the exception.
+                    self.log_progress(f"cannot heal {format_names(names)}: {error}")
+                    raise
+                await self._replace_supervisor()
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    async def _record_recovery(
+        self, fault: Fault, started_s: float, recover: Callable[[], Awaitable[None]]
+    ) -> Outcome:
+        """Wait for the recovery from a fault that has just ended, and record the outcome."""
+        ended_s = time.monotonic()
+        recovered_s = math.inf  # stays infinite if the target does not recover in time
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RECOVERY_TIMEOUT_S):
+                await recover()
+                recovered_s = time.monotonic()
+        outcome = Outcome(fault, started_s, ended_s, recovered_s)
+        self.outcomes.append(outcome)
+        return outcome
+
+    def _count_end(self, count: int = 1) -> None:
+        self._unfinished_faults -= count
+        if not self._unfinished_faults:
+            self.all_ended.set()
+
+    async def _sleep_until(self, at_s: float) -> None:
+        await asyncio.sleep(self.started_s + at_s - time.monotonic())
 
     async def _keep_disk_full(self, duration_s: float) -> None:
         until_s = time.monotonic() + duration_s
@@ -120,15 +259,27 @@ class Injector:
                 try:
                     await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
                 except ClusterError as error:  # other faults are in effect
-                    self._log_progress(str(error).splitlines()[0])
+                    self.log_progress(str(error).splitlines()[0])
                     await asyncio.sleep(RETRY_S)
 
     def _has_recovered(self, status: Status, target: str, killed_pid: int) -> bool:
-        """Return whether a target has recovered; for the disk or supervisor, the whole cluster."""
+        """Return whether a target has recovered; for the disk or supervisor, the whole cluster.
+
+        Nodes that have a fault do not count.
+        """
+        excused = faults.agents_of(self._spec, self._faulty_sides())
+        if target in excused:
+            return True
         for process in status["processes"]:
             if process["name"] == target:
                 return bool(process["state"] == "ready" and process["pid"] != killed_pid)
-        return not control.unready(self._spec, status)
+        # Each entry starts with the name of a process.
+        return all(entry.split()[0] in excused for entry in control.unready(self._spec, status))
+
+    def _are_agents_ready(self, fault: Fault, status: Status) -> bool:
+        agents = faults.agents_of(self._spec, fault.nodes)
+        processes = (process for process in status["processes"] if process["name"] in agents)
+        return all(process["state"] == "ready" for process in processes)
 
     async def _wait_until(self, predicate: Callable[[Status], bool]) -> None:
         """Read the supervisor's status reports, one per line, until one satisfies `predicate`."""
@@ -141,5 +292,26 @@ class Injector:
                             return
             await asyncio.sleep(RETRY_S)
 
-    def _log_progress(self, text: str) -> None:
-        self._log(f"  {time.monotonic() - self._started_s:5.1f} s  {text}")
+    def log_progress(self, text: str) -> None:
+        """Log a line with the time since the start of the run."""
+        self._log(f"  {time.monotonic() - self.started_s:5.1f} s  {text}")
+
+
+async def _begin(step: Callable[[], Awaitable[T]]) -> T:
+    """Retry a step that begins an application fault. Raises Skipped."""
+    deadline_s = time.monotonic() + BEGIN_TIMEOUT_S
+    while True:
+        try:
+            return await step()
+        except (ApiError, ClusterError) as error:
+            if time.monotonic() > deadline_s:
+                raise Skipped(str(error)) from error
+        await asyncio.sleep(POLL_S)
+
+
+async def _poll(is_done: Callable[[], Awaitable[bool]]) -> None:
+    while True:
+        with suppress(ApiError):  # a process fault has hit the API server
+            if await is_done():
+                return
+        await asyncio.sleep(POLL_S)

@@ -25,7 +25,7 @@ async def repeat(
             async with asyncio.timeout(TIMEOUT_S):
                 await call()
         except (OSError, aiohttp.ClientError, ApiError) as error:
-            problem = f"{type(error).__name__}: {error}"
+            problem = f"{type(error).__name__}: {error}".removesuffix(": ")
         requests.append(Request(started_s, time.monotonic(), problem))
         await asyncio.sleep(interval_s)
 

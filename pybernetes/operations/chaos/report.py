@@ -19,10 +19,14 @@ class Outcome:
     recovered_s: float
     """The time at which the target was ready again; infinite if it never recovered."""
 
+    def overlaps(self, request: "Request") -> bool:
+        """Return whether a request was under way between the fault's start and the recovery."""
+        return self.started_s <= request.ended_s and request.started_s <= self.recovered_s
+
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One of the test requests that are sent to the cluster while faults are injected."""
+    """A test request while faults are injected, or a run of the user's check command."""
 
     started_s: float
     ended_s: float
@@ -40,8 +44,7 @@ def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Re
     }
     groups: dict[str, list[Outcome]] = {}
     for outcome in outcomes:
-        label = outcome.fault.label.rstrip("0123456789").rstrip("-")  # store-2 counts as store
-        groups.setdefault(label, []).append(outcome)
+        groups.setdefault(outcome.fault.group, []).append(outcome)
     failure_titles = [f"FAILED {name.upper()}" for name in failed]
     rows = [["FAULT", "COUNT", "RECOVERY MEDIAN", "MAX", *failure_titles]]
     for label, group in sorted(groups.items()):
@@ -64,7 +67,4 @@ def _recovery_cells(outcomes: Sequence[Outcome]) -> list[str]:
 
 
 def _overlaps(request: Request, outcomes: Sequence[Outcome]) -> bool:
-    return any(
-        outcome.started_s <= request.ended_s and request.started_s <= outcome.recovered_s
-        for outcome in outcomes
-    )
+    return any(outcome.overlaps(request) for outcome in outcomes)

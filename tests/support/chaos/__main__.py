@@ -84,8 +84,8 @@ def _verdict(result: Result, by_invariant: dict[str, list[str]]) -> str:
     after = "no" if result.converged_s is None else f"after {result.converged_s:.1f} s"
     lines = [
         f"  {len(history.writes)} API writes, {len(history.entries)} guestbook entries,"
-        f" {result.jobs} Jobs, {result.rollouts} rollouts, {result.bad_releases} bad releases;"
-        f" converged: {after}"
+        f" {result.jobs} Jobs, {result.rollouts} rollouts, {result.bad_releases} bad releases,"
+        f" {result.force_deletions} force deletions; converged: {after}"
     ]
     for name, texts in by_invariant.items():
         lines += [f"  {name} is broken: {text}" for text in texts[:SHOWN_MAX]]

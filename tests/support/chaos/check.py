@@ -58,17 +58,23 @@ def node_name_is_written_once(history: History) -> Iterator[str]:
 
 
 def containers_run_once(history: History) -> Iterator[str]:
-    """Check I5: no two running containers have the same pod UID and name."""
+    """Check I5: no two running containers have the same pod UID and name, under any fault."""
     for event, uid in history.witnessed:
         if event == "container-twice":
             yield f"two containers of pod {uid} ran at the same time"
 
 
 def ordinals_run_once(history: History) -> Iterator[str]:
-    """Check I6: a StatefulSet ordinal never has two running pods."""
-    for event, name in history.witnessed:
-        if event == "ordinal-twice":
-            yield f"two pods named {name} ran at the same time"
+    """Check I6: a StatefulSet ordinal never has two running pods, unless one was abandoned.
+
+    I7 checks that an abandoned pod stops once its node is back.
+    """
+    for event, subject in history.witnessed:
+        if event != "ordinal-twice":
+            continue
+        _name, *uids = subject.split()
+        if history.abandoned.isdisjoint(uids):
+            yield f"two pods ran at the same time: {subject}"
 
 
 def nothing_is_orphaned(history: History) -> Iterator[str]:

@@ -76,7 +76,12 @@ class History:
     leaders: dict[int, set[int]] = field(default_factory=dict)
     """The members reported as leader, keyed by Raft term."""
     witnessed: list[tuple[str, str]] = field(default_factory=list)
-    """Reports from witness containers: an event and a pod's UID or name."""
+    """Reports from witness containers: an event and its subject.
+
+    The subject is a pod's UID. For an ordinal that runs twice, it is the name and both UIDs.
+    """
+    abandoned: set[str] = field(default_factory=set)
+    """The UIDs of the pods that were force-deleted while they may have been running."""
     last: State = field(default_factory=State)
     leftovers: list[str] = field(default_factory=list)
     """Resources that remained on the machine after `down`."""

@@ -12,9 +12,12 @@ import orjson
 
 from pybernetes.api.apps_v1 import Deployment, StatefulSet
 from pybernetes.api.batch_v1 import Job
-from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.api.core_v1 import ConfigMap, Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import Kind
+from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.operations.chaos.load import fetch, repeat
@@ -55,6 +58,7 @@ class Load:
         """The number of completed rollouts per workload."""
         self.applies = 0
         """The number of bad releases that were applied and dealt with, repeats included."""
+        self.force_deletions = 0
         self.warmed_up = asyncio.Event()
         """Set once a Job, a rollout of each workload and a repeated bad release have completed."""
 
@@ -64,6 +68,7 @@ class Load:
         changes = (
             self._next_job,
             self._next_bad_release,
+            self._force_delete,
             lambda: self._next_rollout(Deployment.resource, "guestbook"),
             lambda: self._next_rollout(StatefulSet.resource, workload.STATEFULSET),
         )
@@ -120,6 +125,22 @@ class Load:
         if not jobs:
             job = workload.job(f"job-{next(self._numbers)}", self._witness)
             await self._client.create_raw(Job.resource, job, NAMESPACE)
+
+    async def _force_delete(self) -> None:
+        """Force-delete a pod that is stuck on a failed node, as an impatient administrator does."""
+        pod = await self._client.get(Pod, workload.FORCE_DELETED, NAMESPACE)
+        node = pod.spec.node_name
+        is_stuck = pod.metadata.deletion_timestamp and fault_directory.read(self._spec.faults).of(
+            node
+        )
+        if not is_stuck or is_ready(await self._client.get(Node, node)):
+            return
+        uid = pod.metadata.uid
+        self._history.abandoned.add(uid)  # first, because a request that fails may still be applied
+        await self._client.delete(Pod, pod.metadata.name, NAMESPACE, uid=uid, grace_period_s=0)
+        self.force_deletions += 1
+        if fault_directory.read(self._spec.faults).has(Kind.STOP, node):
+            self._history.abandoned.remove(uid)  # it is dead, and the node must not revive it
 
     async def _next_bad_release(self) -> None:
         resource = Deployment.resource

@@ -16,14 +16,26 @@ from typing import Any
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import node_timeouts
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import Kind
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Resource
-from pybernetes.operations import faults
+from pybernetes.operations import faults, node_faults
 from pybernetes.operations.chaos.injector import Injector
 from pybernetes.operations.chaos.load import session
 from pybernetes.operations.chaos.report import Outcome
-from pybernetes.operations.chaos.schedule import DISK, KINDS, Fault, schedule
+from pybernetes.operations.chaos.schedule import (
+    DISK,
+    NODE_KINDS,
+    PROCESS_KINDS,
+    Fault,
+    Victims,
+    application_schedule,
+    node_durations_s,
+    schedule,
+)
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.local_cluster import LocalCluster
 from tests.support.power_loss import lose_power
@@ -43,6 +55,7 @@ JOB_BACKOFF_S = 170.0
 POLL_S = 0.5
 DOWN = "down"
 POWER_LOSS = "power loss"
+NODES = ("node-1", "node-2")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +73,8 @@ class Plan:
     """The transport; empty selects the default of `pybernetes up`."""
     reboots: tuple[str, ...] = (DOWN, POWER_LOSS)
     """How the whole cluster is stopped, each once between two bursts of faults."""
+    node_kinds: tuple[str, ...] = NODE_KINDS
+    """The node faults that run beside the process faults."""
     slowdown: float = 1.0
     """The factor for the pauses between the load's requests and changes."""
 
@@ -72,8 +87,8 @@ class Plan:
 
     @property
     def kinds(self) -> list[str]:
-        """The faults that this user can inject: only root can mount a disk to fill."""
-        return [kind for kind in KINDS if kind != DISK or os.geteuid() == 0]
+        """The process faults that this user can inject: only root can mount a disk to fill."""
+        return [kind for kind in PROCESS_KINDS if kind != DISK or os.geteuid() == 0]
 
 
 @dataclass(slots=True)
@@ -87,6 +102,7 @@ class Result:
     jobs: int = 0
     rollouts: int = 0
     bad_releases: int = 0
+    force_deletions: int = 0
 
 
 def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
@@ -101,7 +117,7 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
     if plan.runtime == "docker":
         ensure_python_image()
     cluster = LocalCluster(
-        disk / "cluster", stores=3, nodes=2, runtime=plan.runtime, transport=plan.transport
+        disk / "cluster", stores=3, nodes=len(NODES), runtime=plan.runtime, transport=plan.transport
     )
     data_dir_flag = f"--data-dir={cluster.data_dir}"
     with ExitStack() as stack:
@@ -114,10 +130,9 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         stack.callback(shutil.copytree, spec.logs, directory / "logs")
         if not asyncio.run(_drive(plan, spec, witness, result, echo)):
             raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
-        links = interfaces(spec)
-        faults.run("down", data_dir_flag, command=plan.command)
+        result.history.leftovers += _down(plan, spec, random.Random(f"last down {plan.seed}"))
         result.history.witnessed = workload.witnessed(witness)
-        result.history.leftovers += [*traces(spec, links), *workload.running_containers(witness)]
+        result.history.leftovers += workload.running_containers(witness)
     return result
 
 
@@ -157,6 +172,7 @@ async def _drive(
         _cancel(observing)
     result.outcomes += injector.outcomes
     result.jobs, result.rollouts = load.jobs, sum(load.rollouts.values())
+    result.force_deletions = load.force_deletions
     result.bad_releases = (load.applies + 1) // 2
     return True
 
@@ -164,6 +180,10 @@ async def _drive(
 def _stages(plan: Plan, spec: ClusterSpec) -> list[tuple[list[Fault], str]]:
     """Divide the faults into equal periods; each but the last ends with a reboot."""
     planned = schedule(plan.seed, plan.seconds, faults.targets(spec), plan.kinds)
+    if plan.node_kinds:
+        durations_s = node_durations_s(*node_timeouts.timeouts_s(spec, {}))
+        victims = Victims(nodes=NODES, durations_s=durations_s)
+        planned += application_schedule(plan.seed, plan.seconds, plan.node_kinds, victims)
     reboots = random.Random(plan.seed).sample(plan.reboots, len(plan.reboots) * bool(planned))
     period_s = plan.seconds / (len(reboots) + 1)
     return [
@@ -198,12 +218,22 @@ def _reboot(plan: Plan, spec: ClusterSpec, kind: str, history: History) -> Outco
     if kind == POWER_LOSS:
         lose_power(spec)
     else:
-        links = interfaces(spec)
-        faults.run("down", data_dir_flag, command=plan.command)
-        history.leftovers += traces(spec, links)
+        history.leftovers += _down(plan, spec, random.Random(f"down {plan.seed}"))
     ended_s = time.monotonic()
     faults.run("up", data_dir_flag, f"--owner={os.getpid()}", command=plan.command)
     return Outcome(Fault(0, kind, "and up"), started_s, ended_s, time.monotonic())
+
+
+def _down(plan: Plan, spec: ClusterSpec, rng: random.Random) -> list[str]:
+    """Run `down` while most nodes have a fault, and return what it leaves behind."""
+    links = interfaces(spec)
+    if plan.node_kinds:
+        for node, kind in zip(NODES, rng.sample([*Kind, None], len(NODES)), strict=True):
+            if kind:
+                node_faults.inject(spec, kind, [node])
+    faults.run("down", f"--data-dir={spec.data_dir}", command=plan.command)
+    remaining_faults = [fault.describe() for fault in fault_directory.read(spec.faults).faults]
+    return [*traces(spec, links), *remaining_faults]
 
 
 async def _warm_up(load: Load, history: History) -> bool:

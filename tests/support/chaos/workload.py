@@ -20,27 +20,42 @@ GUESTBOOK = ROOT / "examples" / "guestbook.yaml"
 NEVER_READY = "never-ready"
 """The name of a Deployment behind the guestbook's Service, and the version that it reports."""
 STATEFULSET = "members"
+FORCE_DELETED = f"{STATEFULSET}-0"
+"""The pod that the load force-deletes from a failed node. The other one is left Terminating."""
 RELEASED = "released"
 """The name of a Deployment that gets only bad releases, each applied twice as GitOps tools do."""
 MIGRATION = "migration"
 JOB_INDEXES = 6
 
 WITNESS = """
-import fcntl, os, signal, sys, time
+import fcntl, glob, os, signal, sys, time
 
 def report(event, subject):
     with open("/witness/events", "a") as events:
         events.write(event + " " + subject + "\\n")
 
-def hold(kind, subject):
-    file = open("/witness/" + kind + "." + subject, "a")
-    try:
-        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        report(kind + "-twice", subject)
+def is_held(path):
+    with open(path) as file:
+        try:
+            os.lockf(file.fileno(), os.F_TEST, 0)
+        except OSError:
+            return True
+    return False
+
+def claim_ordinal(name, uid):
+    prefix = "/witness/ordinal." + name + "."
+    file = open(prefix + uid, "a+")
+    fcntl.lockf(file, fcntl.LOCK_EX)
+    for path in glob.glob(prefix + "*"):
+        if path != file.name and is_held(path):
+            report("ordinal-twice", " ".join((name, uid, path.removeprefix(prefix))))
     return file
 
-held = [hold("container", os.environ["POD_UID"])]
+held = [open("/witness/container." + os.environ["POD_UID"], "a")]
+try:
+    fcntl.lockf(held[0], fcntl.LOCK_EX | fcntl.LOCK_NB)
+except OSError:
+    report("container-twice", os.environ["POD_UID"])
 if sys.argv[1] == "task":
     report("task", os.environ["POD_UID"])
     time.sleep(0.3)
@@ -49,7 +64,7 @@ elif sys.argv[1] == "migration":
     report("task", os.environ["POD_UID"])
     time.sleep(3600)
 else:
-    held.append(hold("ordinal", os.environ["POD_NAME"]))
+    held.append(claim_ordinal(os.environ["POD_NAME"], os.environ["POD_UID"]))
     signal.signal(signal.SIGTERM, lambda *_: (time.sleep(1), sys.exit(0)))
     time.sleep(3600)
 """

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import sys
 from pathlib import Path
@@ -50,6 +51,29 @@ def test_strict_is_passed_only_if_it_is_set(arguments: str, flags: list[str]) ->
     env = {"PATH": os.environ["PATH"]}
     commands = run("make", "--dry-run", "-C", ROOT, *arguments.split(), env=env)
     assert re.findall(r"--\S*strict", commands) == flags
+
+
+HOSTILE = "a'b\"$(error)`id`;$$HOME"
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["kill", f"SERVICE={HOSTILE}"], ["chaos", "kill", "--", HOSTILE]),
+        (["freeze", "SERVICE=a", "SECONDS=5"], ["chaos", "freeze", "--seconds=5", "--", "a"]),
+        (["node-stop", f"NODE=a {HOSTILE}"], ["node", "stop", "--", "a", HOSTILE]),
+        (["node-pause", "SELECTOR=z in (a,b)"], ["node", "pause", "--selector=z in (a,b)"]),
+        (["node-isolate", "NODE=a", "FROM=b"], ["node", "isolate", "--from=b", "--", "a"]),
+        (["node-heal"], ["node", "heal"]),
+    ],
+)
+def test_the_targets_for_faults_pass_text_on_unchanged(
+    arguments: list[str], words: list[str]
+) -> None:
+    commands = run("make", "--dry-run", "-C", ROOT, *arguments, env={"PATH": os.environ["PATH"]})
+    (command,) = re.findall(r"bin/pybernetes (.*)", commands)
+    assert shlex.split(command) == words
 
 
 def plan(checkout: Path, *arguments: str) -> str:

@@ -3,7 +3,7 @@ from dataclasses import replace
 import pytest
 
 from pybernetes.cluster import launch
-from pybernetes.cluster.node_timeouts import VARIABLES
+from pybernetes.cluster.node_timeouts import VARIABLES, timeouts_s
 from pybernetes.cluster.plan import listeners, processes
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.config import parse
@@ -29,7 +29,8 @@ def timeouts(spec, environ):
 
 @pytest.mark.parametrize(("strict", "expected"), [(False, (8, 5)), (True, (50, 300))])
 def test_only_a_strict_cluster_has_the_timeouts_of_kubernetes(tmp_path, strict, expected):
-    assert timeouts(spec_of(tmp_path, strict=strict), {}) == expected
+    spec = spec_of(tmp_path, strict=strict)
+    assert timeouts(spec, {}) == timeouts_s(spec, {}) == expected
 
 
 @pytest.mark.parametrize(("version", "grace_s"), [("1.31", 40), ("1.32", 50)])
@@ -41,7 +42,7 @@ def test_a_strict_cluster_has_the_grace_period_of_its_release(tmp_path, version,
 def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
     spec = spec_of(tmp_path, strict=True)
     environ = dict(zip(VARIABLES, ("40", "3"), strict=True))
-    assert timeouts(spec, environ) == (40, 3)
+    assert timeouts(spec, environ) == timeouts_s(spec, environ) == (40, 3)
     assert launch.overridden(spec, environ) == []
 
 

@@ -3,20 +3,31 @@
 import math
 from itertools import pairwise
 
+import pytest
+
 from pybernetes.operations.chaos.report import Outcome, Request, format_table
-from pybernetes.operations.chaos.schedule import KINDS, Fault, schedule
+from pybernetes.operations.chaos.schedule import (
+    APPLICATION_KINDS,
+    PROCESS_KINDS,
+    Fault,
+    Victims,
+    application_schedule,
+    node_durations_s,
+    schedule,
+)
 
 TARGETS = ("store-1", "store-2", "apiserver", "proxy", "supervisor")
+VICTIMS = Victims(nodes=("a", "b", "c"), nodes_at_once=2, durations_s=(3, 20), pod_selector="a=b")
 
 
 def test_the_seed_determines_the_schedule():
-    assert schedule(1, 60, TARGETS, KINDS) == schedule(1, 60, TARGETS, KINDS)
-    assert schedule(1, 60, TARGETS, KINDS) != schedule(2, 60, TARGETS, KINDS)
+    assert schedule(1, 60, TARGETS, PROCESS_KINDS) == schedule(1, 60, TARGETS, PROCESS_KINDS)
+    assert schedule(1, 60, TARGETS, PROCESS_KINDS) != schedule(2, 60, TARGETS, PROCESS_KINDS)
 
 
 def test_faults_end_in_time_and_overlap_only_on_different_targets():
     for seed in range(50):
-        faults = schedule(seed, 60, TARGETS, KINDS)
+        faults = schedule(seed, 60, TARGETS, PROCESS_KINDS)
         assert max(each.at_s + each.duration_s for each in faults) <= 60 + 1e-9
         assert len({each.at_s for each in faults}) < len(faults)
         for target in (*TARGETS, ""):
@@ -26,6 +37,49 @@ def test_faults_end_in_time_and_overlap_only_on_different_targets():
 
 def test_schedule_uses_only_the_selected_faults_and_targets():
     assert {each.label for each in schedule(1, 60, ["proxy"], ["kill"])} == {"kill proxy"}
+
+
+def test_a_seed_gives_the_default_faults_of_earlier_releases():
+    faults = schedule(7, 8, TARGETS, ["kill", "freeze"])
+    assert [(round(fault.at_s, 1), fault.description) for fault in faults] == [
+        (2.0, "kill store-1"),
+        (3.2, "kill supervisor for 0.6 s"),
+        (3.2, "kill store-1"),
+        (3.2, "kill proxy"),
+        (4.4, "kill store-1"),
+        (7.9, "freeze supervisor for 0.1 s"),
+    ]
+
+
+def test_the_seed_determines_the_application_faults():
+    first, again, other = (
+        application_schedule(seed, 60, APPLICATION_KINDS, VICTIMS) for seed in (1, 1, 2)
+    )
+    assert first == again != other
+
+
+@pytest.mark.parametrize("seconds", [0.5, 10, 60, 600])
+def test_application_faults_end_in_time_and_come_one_at_a_time(seconds):
+    for seed in range(50):
+        faults = application_schedule(seed, seconds, APPLICATION_KINDS, VICTIMS)
+        assert faults[-1].at_s + faults[-1].duration_s <= seconds + 1e-9
+        for first, second in pairwise(faults):
+            assert first.at_s + first.duration_s < second.at_s
+        for fault in faults:
+            assert len(fault.nodes) <= VICTIMS.nodes_at_once
+            assert set(fault.nodes).isdisjoint(fault.peers)
+            assert bool(fault.peers) == (fault.kind == "isolate-from")
+
+
+def test_each_application_fault_has_its_turn_before_any_is_repeated():
+    for seed in range(20):
+        faults = application_schedule(seed, 600, APPLICATION_KINDS, VICTIMS)
+        assert {fault.kind for fault in faults[: len(APPLICATION_KINDS)]} == set(APPLICATION_KINDS)
+
+
+def test_node_faults_end_before_between_and_after_the_timeouts():
+    short_s, medium_s, long_s = node_durations_s(grace_s=8, toleration_s=5)
+    assert short_s < 8 < medium_s < 8 + 5 < long_s
 
 
 def test_the_table_counts_a_failed_request_for_each_fault_that_it_overlaps():
