@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support import image_layers
 
-from .kubernetes_machine import CLUSTER_CIDR, CNI_CONFIG, DNS, POD_CIDR, KubernetesMachine
+from .kubernetes_machine import CLUSTER_CIDR, CNI_CONFIG, DNS, KubernetesMachine
 
 IMAGE = "localhost/coredns:1"
 COREFILE = """
@@ -83,7 +83,7 @@ spec:
 
 def route_pods(machine: KubernetesMachine) -> None:
     """Replace the bridge with the CNI plugins that kindnet configures; call it before `up`."""
-    ipam = {"type": "host-local", "subnet": POD_CIDR, "routes": [{"dst": "0.0.0.0/0"}]}
+    ipam = {"type": "host-local", "subnet": machine.pod_cidr, "routes": [{"dst": "0.0.0.0/0"}]}
     plugins = [
         {"type": "ptp", "ipam": ipam},
         {"type": "portmap", "capabilities": {"portMappings": True}},

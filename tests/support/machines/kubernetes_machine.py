@@ -8,7 +8,7 @@ kube-proxy has kind's settings. `kind_network.py` adds the rest of kind's networ
 import json
 import os
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -70,22 +70,38 @@ def programs() -> Path:
 
 
 class KubernetesMachine(Machine):
-    """Created by `Lab.add_with_kubernetes`. Its data directory has the layout of ours."""
+    """Created by `Lab.add_with_kubernetes`. Its data directory has the layout of ours.
+
+    `install` and `up` make it a whole cluster. It can also be only a control plane, or only a node.
+    """
+
+    node = NODE
+    pod_cidr = POD_CIDR
 
     def install(self, **kubelet: object) -> None:
         """Write the certificates and the settings; `kubelet` adds to its KubeletConfiguration."""
+        admin = self.install_control_plane()
+        self.install_node(admin, "127.0.0.1", **kubelet)
+
+    def install_control_plane(self) -> TlsFiles:
+        """Write the certificates; return the administrator's, which all programs use."""
         pki = self.data_dir / "pki"
         hosts = ["127.0.0.1", self.address, "10.96.0.1", *API_NAMES]
         admin = issuer.issue(issuer.make_ca(pki), "admin", ["system:masters"], hosts, pki)
         (pki / "sa.pub").write_bytes(issuer.public_key(pki / "sa.key"))
+        self.kubeconfig.write_text(json.dumps(_kubeconfig(admin, "127.0.0.1")))
+        return admin
+
+    def install_node(self, admin: TlsFiles, api_address: str, **kubelet: object) -> None:
+        """Write the settings of a node whose API server has this address."""
         settings = {"directory": self.directory, "pause": PAUSE, "plugins": CNI_PLUGINS}
         (self.directory / "containerd.toml").write_text(CONTAINERD.format(**settings))
-        ipam = {"type": "host-local", "subnet": POD_CIDR, "routes": [{"dst": "0.0.0.0/0"}]}
+        ipam = {"type": "host-local", "subnet": self.pod_cidr, "routes": [{"dst": "0.0.0.0/0"}]}
         bridge = {"type": "bridge", "bridge": "cni0", "isGateway": True, "ipam": ipam}
         network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]}
         for name, tree in {
             CNI_CONFIG: network,
-            "data/kubeconfig": _kubeconfig(admin),
+            "data/kubeconfig": _kubeconfig(admin, api_address),
             "kubelet.json": {**self._kubelet_settings(admin), **kubelet},
         }.items():
             (self.directory / name).parent.mkdir(exist_ok=True)
@@ -100,6 +116,23 @@ class KubernetesMachine(Machine):
 
     def up(self) -> None:
         """Start all programs, each as early as it can work; return once the API server is ready."""
+        self.start_control_plane(beside_apiserver=self._containerd)
+        self._start_kubelet_and_proxy()
+
+    def start_node(self) -> None:
+        """Start only the programs of a node."""
+        self._isolate()
+        self._containerd()
+        self._start_kubelet_and_proxy()
+
+    def start_control_plane(
+        self,
+        *,
+        apiserver_flags: Sequence[str] = (),
+        controller_flags: Sequence[str] = (),
+        beside_apiserver: Callable[[], object] = lambda: None,
+    ) -> None:
+        """Start only the control plane, and call `beside_apiserver` while its API server starts."""
         self._isolate()
         bin = programs()
         pki = self.data_dir / "pki"
@@ -120,18 +153,28 @@ class KubernetesMachine(Machine):
             "--allow-privileged",
             f"--service-account-signing-key-file={pki}/sa.key",
             "--service-account-issuer=https://kubernetes.default.svc",
+            *apiserver_flags,
         )
-        self._containerd()
+        beside_apiserver()
         until(self._is_api_ready, what="kube-apiserver")  # or its clients would back off
         config = f"--kubeconfig={self.kubeconfig}"
         limits = (f"--kube-api-qps={UNLIMITED}", f"--kube-api-burst={UNLIMITED}")
         controller = (config, *limits, "--leader-elect=false", "--secure-port=0")
-        self.start(bin / "kube-controller-manager", *controller, f"--root-ca-file={pki}/ca.crt")
+        self.start(
+            bin / "kube-controller-manager",
+            *controller,
+            f"--root-ca-file={pki}/ca.crt",
+            *controller_flags,
+        )
         self.start(bin / "kube-scheduler", *controller)
+
+    def _start_kubelet_and_proxy(self) -> None:
+        bin = programs()
+        config = f"--kubeconfig={self.kubeconfig}"
         self.start(
             bin / "kubelet",
             config,
-            f"--hostname-override={NODE}",
+            f"--hostname-override={self.node}",
             "--config=kubelet.json",
             f"--root-dir={self.directory}/kubelet",
             f"--node-ip={self.address}",  # or each node status would wait for a DNS lookup
@@ -139,7 +182,7 @@ class KubernetesMachine(Machine):
         self.start(
             bin / "kube-proxy",
             config,
-            f"--hostname-override={NODE}",
+            f"--hostname-override={self.node}",
             "--proxy-mode=iptables",
             "--iptables-min-sync-period=1s",
             f"--cluster-cidr={CLUSTER_CIDR}",
@@ -210,8 +253,8 @@ class KubernetesMachine(Machine):
                     os.rmdir(path)
 
 
-def _kubeconfig(admin: TlsFiles) -> dict[str, object]:
-    cluster = {"server": f"https://127.0.0.1:{API_PORT}", "certificate-authority": str(admin.ca)}
+def _kubeconfig(admin: TlsFiles, address: str) -> dict[str, object]:
+    cluster = {"server": f"https://{address}:{API_PORT}", "certificate-authority": str(admin.ca)}
     user = {"client-certificate": str(admin.cert), "client-key": str(admin.key)}
     return {
         **{"apiVersion": "v1", "kind": "Config", "current-context": "it"},

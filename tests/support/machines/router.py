@@ -34,6 +34,11 @@ class Port:
         return f"{SUBNETS[self.subnet]}.{self.host}"
 
     @property
+    def mac(self) -> str:
+        """The machine's MAC address."""
+        return f"02:00:00:00:{self.subnet:02x}:{self.host:02x}"
+
+    @property
     def gateway(self) -> str:
         """The router's address in that subnet."""
         return f"{SUBNETS[self.subnet]}.1"
@@ -79,7 +84,7 @@ class Router:
 
     def plug(self, port: Port, pid: int) -> None:
         """Link the network namespace of a process to its subnet."""
-        peer = f"{INTERFACE} address 02:00:00:00:{port.subnet:02x}:{port.host:02x} netns {pid}"
+        peer = f"{INTERFACE} address {port.mac} netns {pid}"
         link = f"link add {port.link} master subnet{port.subnet} up type veth peer {peer}"
         self.run("ip", *link.split())
 
