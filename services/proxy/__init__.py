@@ -19,13 +19,14 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     lifecycle, renewal    startup and shutdown; the proxy's certificate
     metrics, servicer     read-only endpoints
     routes, policy        the controllers of Ingress and Gateway API, and of NetworkPolicy
+    faults                the enforcer of node faults, in the same layer
     sync                  from Services and EndpointSlices to the routing table and DNS zone
     dns, gateway          the DNS server; the HTTP data plane
     relay                 listeners and the TCP and UDP data plane
     network, firewall     the kernel's routes; its packet filter
     config, tasks, core   flags; task lifetimes; pure tables and parsers
 
-`routes` and `policy` are imported when first needed.
+`routes`, `policy` and `faults` are imported when first needed.
 
 Ingresses and Gateways: one pure pass (`core/routes/`) yields the gateway's model and the objects'
 status. Its lookups are recorded, so a change recompiles only the objects that depend on it. The
@@ -44,6 +45,10 @@ Several machines: each pair chooses a direct route or VXLAN, based on their Node
 Faults of applications: the TCP relay answers a client as the backend does, through raw sockets
 (ADR 49). A default proxy still retries and avoids failing backends, and a strict one behaves like
 kube-proxy. Both report such failures as Events (`sync/failure_events.py`).
+
+Node faults: an nftables table on the bridge drops the packets of pods, and the relay silences the
+connections that it terminates (`faults/enforcer.py`, ADR 50). A node that is cut from the control
+plane keeps its last routing table, as its kube-proxy would.
 
 Upgrades: in a *handover*, the old proxy passes its listening sockets to the new one, and then
 finishes its open connections (`relay/handover.py`).

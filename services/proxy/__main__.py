@@ -9,6 +9,7 @@ from pybernetes.linux.descriptors import raise_descriptor_limit
 
 from .app import start
 from .config import Config, cluster_networks, has_host_bridge, with_node_settings
+from .faults import trigger as faults
 from .firewall.pod_network import Firewall
 from .network import anyip, machines, routing_rules
 from .network.port_rules import PortRules
@@ -48,6 +49,7 @@ def _clean_up(config: Config) -> None:
         machines.KernelRoutes(config).remove()  # the routes to pods on other machines
     Firewall(config).remove()
     policies.remove(config)
+    faults.remove(config)
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ The other parts:
 - `Zone` has the cluster's DNS records.
 - `Trigger` starts the Ingress and Gateway support when it is needed.
 - `Policies` enforces NetworkPolicies.
+- `Faults` enforces node faults.
 - `Syncs` collects the metrics of routing table updates.
 - `Writers` runs the tasks that must stop when a newer proxy takes over.
 
@@ -21,7 +22,7 @@ In a cluster that runs as root, pods are on a *host bridge*, in the host's netwo
 
 import asyncio
 import random
-from contextlib import AsyncExitStack, ExitStack, closing
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, closing
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import NamedTuple
@@ -31,6 +32,7 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import fault_directory, fault_enforcer
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
@@ -57,8 +59,11 @@ from .core.compiler import Compiler
 from .core.outliers import Outliers
 from .core.records import KUBEADM_TTL_S, TTL_S
 from .core.service_routes import Networks
+from .core.table import PROTOCOLS, Front
 from .core.zone import Zone
 from .dns.server import DnsServer, configure_dns, outside_dns
+from .faults.parts import Parts
+from .faults.trigger import Faults
 from .firewall.client_addresses import ClientAddresses
 from .firewall.pod_network import Firewall
 from .lifecycle import Lifecycle
@@ -90,6 +95,7 @@ log = get_logger("app")
 class _Routing(NamedTuple):
     """The parts that turn API objects into listening sockets and DNS records."""
 
+    compiler: Compiler
     follower: Follower
     listeners: Listeners
     zone: Zone
@@ -131,6 +137,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
+    await resources.enter_async_context(_serving_faults(proxy, routing, rootless))
     tasks.create_task(proxy.engine.run(), name="engine")
 
     metrics = ProxyMetrics(
@@ -213,10 +220,11 @@ def _create_routing(
     resources.callback(listeners.stop)
     dns_ttl_s = KUBEADM_TTL_S if config.strict else TTL_S
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
+    # No Service may take the reserved addresses, such as those of DNS and the API server.
+    compiler = Compiler(reserved_fronts(config), networks)
     follower = Follower(
         proxy.informers,
-        # No Service may take the reserved addresses, such as those of DNS and the API server.
-        Compiler(reserved_fronts(config), networks),
+        compiler,
         zone,
         listeners,
         refused=warnings.report_refusal,
@@ -226,6 +234,7 @@ def _create_routing(
         lags=config.strict,
     )
     return _Routing(
+        compiler=compiler,
         follower=follower,
         listeners=listeners,
         zone=zone,
@@ -247,6 +256,28 @@ def _create_dns_servers(
     if rootless is not None and config.strict:
         servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
     return servers
+
+
+def _serving_faults(
+    proxy: Proxy, routing: _Routing, rootless: RootlessNetwork | None
+) -> AbstractAsyncContextManager[None]:
+    """Return the context in which the proxy enforces node faults."""
+    config = proxy.config
+    outside_dns_fronts = []
+    if rootless is not None and config.strict:
+        address = rootless.outside_dns_address
+        outside_dns_fronts = [Front(address, config.dns_port, protocol) for protocol in PROTOCOLS]
+    parts = Parts(
+        config=config,
+        engine=proxy.engine,
+        listeners=routing.listeners,
+        follower=routing.follower,
+        compiler=routing.compiler,
+        outside_servers=lambda: [*routing.http_routes.fronts(), *outside_dns_fronts],
+    )
+    faults = Faults(parts)
+    proxy.writers.start(faults.run(), "faults")
+    return fault_enforcer.serving(config.node_faults, fault_directory.PROXY, faults, proxy.tasks)
 
 
 def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None:

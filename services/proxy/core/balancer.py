@@ -100,6 +100,15 @@ class Balancer:
         """Return whether a backend is still in the route."""
         return backend in self.route.backends
 
+    def keeps_flow(self, client_ip: str, backend: Backend) -> bool:
+        """Return whether a client's UDP flow stays with its backend."""
+        route = self.route
+        if backend in route.terminating:
+            return True
+        if backend in route.stale_backends:
+            return backend in self._backends_of(client_ip)
+        return backend in route.backends
+
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return a backend that is not in `tried`, or None to refuse the connection.
 

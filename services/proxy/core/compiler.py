@@ -31,7 +31,7 @@ class Compiler:
         """No Service may listen on a `reserved` address, such as that of cluster DNS."""
         self.table = Table(reserved)
         self.networks = networks or Networks()
-        self._nodes = Nodes({}, (LOOPBACK,), self.networks.services)
+        self.nodes = Nodes({}, (LOOPBACK,), self.networks.services)
         # The Services whose routes depend on the nodes, and are recompiled when those change.
         self._using_nodes: dict[Key, tuple[Service, tuple[EndpointSlice, ...]]] = {}
 
@@ -41,7 +41,7 @@ class Compiler:
         if service is None:
             self.table.put(key, ())
             return
-        routes = ServiceRoutes(service, self._nodes, self.networks)
+        routes = ServiceRoutes(service, self.nodes, self.networks)
         self.table.put(key, routes.compile(slices))
         if routes.uses_nodes:
             self._using_nodes[key] = service, slices
@@ -57,8 +57,8 @@ class Compiler:
         `claims` are the host ports of pods on this machine, and `machine` its own addresses, on
         which node ports and host ports listen too.
         """
-        if nodes != self._nodes.by_name or machine != self._nodes.machine_ips:
-            self._nodes = Nodes(nodes, machine, self.networks.services)
+        if nodes != self.nodes.by_name or machine != self.nodes.machine_ips:
+            self.nodes = Nodes(nodes, machine, self.networks.services)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)
         rank = (Rank.HOST_PORT, "")

@@ -51,6 +51,11 @@ def nat_table(pods: IPv4Network) -> str:
     return f"pybernetes-nat-{pods.network_address}"
 
 
+def fault_table(pods: IPv4Network) -> str:
+    """Return the name of the table that enforces node faults; see `faults/ruleset.py`."""
+    return f"pybernetes-faults-{pods.network_address}"
+
+
 def tunnel_table(pods: IPv4Network) -> str:
     """Return the name of the table that `tunnel` writes."""
     return f"pybernetes-vxlan-{pods.network_address}"

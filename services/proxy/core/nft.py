@@ -1,4 +1,4 @@
-"""Encodes nftables tables, chains and rules of the `ip` family as netlink messages.
+"""Encodes nftables tables, chains and rules for IPv4 as netlink messages.
 
 An nftables rule is a small program: expressions load a value into a register, compare it, and end
 with a verdict. The rule stops at the first comparison that fails. The functions here return encoded
@@ -13,7 +13,7 @@ Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
@@ -41,7 +41,9 @@ NESTED = 0x8000
 # Table families.
 INET = 1
 IPV4 = 2
+BRIDGE = 7
 FAMILIES = {INET: "inet", IPV4: "ip"}
+"""The names of the families in which hosts have their firewalls."""
 
 # The hooks of base chains, and priorities within a hook: the lowest runs first.
 PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
@@ -53,11 +55,18 @@ PRIORITY_SNAT = 100
 # Verdicts.
 DROP = 0
 ACCEPT = 1
+JUMP = -3
+GOTO = -4
+RETURN = -5
 
 # Registers.
 VERDICT_REGISTER = 0
 REGISTER = 1
 PORT_REGISTER = 2
+FIRST_KEY_REGISTER = 8
+"""NFT_REG32_00, which overlaps REGISTER. The fields of a key are in consecutive registers."""
+FIELD_BYTES = 4
+"""The size of such a register, and so of each field of a key."""
 
 # Operators of `compare`, and of a change of byte order.
 EQUAL = 0
@@ -66,6 +75,7 @@ AT_LEAST = 5
 HOST_TO_NETWORK = 1
 
 # Keys of `meta`.
+META_PROTOCOL = 1
 META_PRIORITY = 2
 META_IIFNAME = 6
 META_OIFNAME = 7
@@ -99,9 +109,21 @@ SNAT = 0
 DNAT = 1
 RANDOM_PORTS = 0x10
 
-# An IPv4 address as the key of a set.
+# The IDs of nft's data types, which `nft list ruleset` uses to print a set's elements.
 ADDRESS_TYPE = 7
+PROTOCOL_TYPE = 12
+PORT_TYPE = 13
+TYPE_BITS = 6
+"""The type of a key with several fields packs their IDs, with this many bits for each."""
+
+# Flags of a set, of an element, and of a lookup.
+SET_HAS_INTERVALS = 0x4
+ELEMENT_ENDS_INTERVAL = 0x1
+LOOKUP_IS_NEGATED = 0x1
+
 ADDRESS_BYTES = 4
+ELEMENTS_PER_MESSAGE = 1_000
+"""A message's elements form one netlink attribute, whose length field has 16 bits."""
 
 Attributes = dict[int, "int | str | bytes | Attributes"]
 """Netlink attributes, by their numbers in `nfta`."""
@@ -186,16 +208,25 @@ def rule(table: str, chain: str, expressions: bytes) -> Message:
     return NEW_RULE, CREATE | APPEND, attributes
 
 
-def address_set(table: str, name: str, addresses: Iterable[IPv4Address]) -> list[Message]:
-    """Return the messages that create a set of addresses."""
-    definition: Attributes = {
+def set_definition(
+    table: str, name: str, field_types: Sequence[int], set_id: int = 0
+) -> Attributes:
+    """Return the attributes of a message that creates a set, whose key has these fields."""
+    key_type = 0
+    for field_type in field_types:
+        key_type = (key_type << TYPE_BITS) | field_type
+    return {
         nfta.SET_TABLE: table,
         nfta.SET_NAME: name,
-        nfta.SET_KEY_TYPE: ADDRESS_TYPE,
-        nfta.SET_KEY_LEN: ADDRESS_BYTES,
-        nfta.SET_ID: 0,
+        nfta.SET_KEY_TYPE: key_type,
+        nfta.SET_KEY_LEN: FIELD_BYTES * len(field_types),
+        nfta.SET_ID: set_id,
     }
-    messages: list[Message] = [(NEW_SET, CREATE, definition)]
+
+
+def address_set(table: str, name: str, addresses: Iterable[IPv4Address]) -> list[Message]:
+    """Return the messages that create a set of addresses."""
+    messages: list[Message] = [(NEW_SET, CREATE, set_definition(table, name, [ADDRESS_TYPE]))]
     for address in addresses:
         messages.append((NEW_ELEMENTS, CREATE, element_list(table, name, element(address.packed))))
     return messages
@@ -218,9 +249,12 @@ def element_list(table: str, name: str, elements: Attributes | bytes) -> Attribu
     }
 
 
-def in_set(name: str, register: int = REGISTER) -> bytes:
-    """Match if the loaded value is in a set."""
-    return expression("lookup", {nfta.LOOKUP_SET: name, nfta.LOOKUP_SREG: register})
+def in_set(name: str, register: int = REGISTER, *, is_negated: bool = False) -> bytes:
+    """Match if the loaded value is in a set or, with `is_negated`, if it is not."""
+    operands: Attributes = {nfta.LOOKUP_SET: name, nfta.LOOKUP_SREG: register}
+    if is_negated:
+        operands[nfta.LOOKUP_FLAGS] = LOOKUP_IS_NEGATED
+    return expression("lookup", operands)
 
 
 def constant(value: bytes, register: int = REGISTER) -> bytes:
@@ -242,6 +276,11 @@ def source(register: int = REGISTER) -> bytes:
 def destination(register: int = REGISTER) -> bytes:
     """Load the destination address."""
     return _payload(NETWORK_HEADER, offset=16, length=ADDRESS_BYTES, register=register)
+
+
+def source_port(register: int = REGISTER) -> bytes:
+    """Load the TCP, UDP or SCTP source port."""
+    return transport_bytes(offset=0, length=2, register=register)
 
 
 def destination_port(register: int = REGISTER) -> bytes:

@@ -46,6 +46,7 @@ SET_ELEM_LIST_SET = 2
 SET_ELEM_LIST_ELEMENTS = 3
 SET_ELEM_KEY = 1
 SET_ELEM_DATA = 2
+SET_ELEM_FLAGS = 3
 
 # Expressions. SREG is the source register, and DREG the destination register.
 EXPR_NAME = 1
@@ -77,6 +78,7 @@ IMMEDIATE_DATA = 2
 LOOKUP_SET = 1
 LOOKUP_SREG = 2
 LOOKUP_DREG = 3
+LOOKUP_FLAGS = 5
 
 MASQ_FLAGS = 1
 

@@ -127,13 +127,15 @@ class Route:
     """Whether kube-proxy would replace the client's address with the node's."""
     has_only_remote_endpoints: bool = False
     """Whether a traffic policy is the reason for having no backends. kube-proxy then drops."""
+    stale_backends: frozenset[Backend] = frozenset()
+    """Those of `backends` that only the stale tables have; see `faults/stale_routes.py`."""
     slices: tuple[EndpointSlice, ...] = field(default=(), compare=False, repr=False)
     """The EndpointSlices that the backends came from, in which events find a pod's name."""
 
     @property
     def has_endpoints(self) -> bool:
         """Whether the Service port has an endpoint at all. If not, kube-proxy refuses clients."""
-        return bool(self.backends) or self.has_only_remote_endpoints
+        return len(self.backends) > len(self.stale_backends) or self.has_only_remote_endpoints
 
     @property
     def needs_listener(self) -> bool:

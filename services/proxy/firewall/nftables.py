@@ -98,11 +98,11 @@ class Nftables:
         rules = self._list_rules(family, {nfta.RULE_TABLE: table})
         return [any(text in rule.expressions for rule in rules) for text in texts]
 
-    def has_table(self, name: str) -> bool:
+    def has_table(self, name: str, family: int = nft.IPV4) -> bool:
         """Return whether a table exists. Blocks."""
         try:
             self._request(
-                _frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name})
+                _frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name}, family)
             )
         except OSError as error:
             if error.errno not in (errno.ENOENT, *NO_NFTABLES_ERRNOS):
@@ -110,18 +110,18 @@ class Nftables:
             return False
         return True
 
-    def remove(self, table: str) -> None:
+    def remove(self, table: str, family: int = nft.IPV4) -> None:
         """Delete a table, if it exists. Blocks."""
         try:
-            self.commit(nft.deletion(table))
+            self.commit(nft.deletion(table), family)
         except OSError as error:
             if error.errno not in NO_NFTABLES_ERRNOS:
                 raise
 
-    async def wait_until_missing(self, *tables: str) -> None:
+    async def wait_until_missing(self, *tables: str, family: int = nft.IPV4) -> None:
         """Return once one of these tables does not exist, as after `nft flush ruleset`."""
         with self.notifications() as events:
-            while all(map(self.has_table, tables)):
+            while all(self.has_table(table, family) for table in tables):
                 await _wait_for_notification(events, lambda kind, _: kind == nft.DELETE_TABLE)
 
     @contextmanager

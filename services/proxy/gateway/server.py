@@ -133,6 +133,11 @@ class GatewayServer:
         if len(self._ssl_contexts) + len(self._gateway.metrics) >= self._prune_threshold:
             self._prune()
 
+    def addresses(self) -> Iterator[Address]:
+        """Yield the addresses of all sites."""
+        for sites in self._sites_by_owner.values():
+            yield from sites
+
     def freeze(self) -> None:
         """Ignore further port changes, and stop retrying failed binds."""
         self._accepts_changes = False

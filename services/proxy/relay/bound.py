@@ -30,6 +30,8 @@ class Bound:
         """The previous proxy's sockets that are not claimed yet."""
         self.is_all_claimed = asyncio.Event()
         self.is_all_claimed.set()
+        self.on_claim: Callable[[], None] = lambda: None
+        """A hook that is called for each new listening socket."""
         self._served: WeakValueDictionary[Key, socket.socket] = WeakValueDictionary()
 
     def inherit(self, key: Key, sock: socket.socket) -> None:
@@ -49,6 +51,7 @@ class Bound:
         if not self.inherited:
             self.is_all_claimed.set()
         sock = self._served[key] = factory(inherited)
+        self.on_claim()
         return sock
 
     def close_inherited(self) -> None:

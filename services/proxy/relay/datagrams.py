@@ -46,6 +46,7 @@ class _Flow:
         "client",
         "front",
         "has_response",
+        "is_cut",
         "is_reported",
         "used_s",
     )
@@ -58,6 +59,7 @@ class _Flow:
         self.backend_sock = backend_sock
         self.backend = backend
         self.has_response = False
+        self.is_cut = False  # by a node fault
         self.is_reported = False
         self.used_s = 0.0
 
@@ -111,6 +113,17 @@ class Datagrams:
         """Yield the balancer of each flow."""
         return (self._balancers_by_front[front] for front, _ in self._flows)
 
+    def review_cuts(self) -> None:
+        """Cut the flows that `network.judge` does not admit, and heal the others."""
+        for flow in self._flows.values():
+            flow.is_cut = not self._is_admitted(flow)
+
+    def _is_admitted(self, flow: _Flow) -> bool:
+        judge = self._network.judge
+        client_ip, _ = flow.client
+        front = self._balancers_by_front[flow.front].route.front
+        return judge is None or judge.admits(flow.backend_sock, client_ip, front, flow.backend)
+
     def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
             try:
@@ -121,7 +134,7 @@ class Datagrams:
                 log.debug("client is unreachable", error=str(error))
                 continue
             flow = self._get_or_create_flow(front, client)
-            if flow is None:
+            if flow is None or flow.is_cut:
                 continue
             try:
                 flow.backend_sock.send(data)
@@ -140,6 +153,8 @@ class Datagrams:
             except OSError:
                 self._on_refused(flow)
                 return
+            if flow.is_cut:
+                continue
             self._outliers.record_success(flow.backend)
             if not flow.has_response:
                 flow.has_response = True
@@ -183,13 +198,16 @@ class Datagrams:
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
         balancer = self._balancers_by_front[front]
+        client_ip, _ = client
         flow = self._flows.get((front, client))
         if flow is not None:
-            if balancer.has(flow.backend) or flow.backend in balancer.route.terminating:
+            if balancer.keeps_flow(client_ip, flow.backend):
                 self._touch(flow)
                 return flow
             self._close_flow(flow)
-        client_ip, _ = client
+        judge = self._network.judge
+        if judge is not None and judge.is_entry_cut(client_ip, balancer.route.front):
+            return None
         backend = self._network.pick(balancer, client_ip, self._loop.time(), protocol=UDP)
         if backend is None:
             if not balancer.route.has_endpoints:
@@ -204,6 +222,7 @@ class Datagrams:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None
         flow = self._flows[front, client] = _Flow(front, client, sock, backend)
+        flow.is_cut = judge is not None and not self._is_admitted(flow)
         self._load.opened(backend)
         self._loop.add_reader(sock, self._relay_from_backend, flow)
         self._touch(flow)

@@ -25,6 +25,7 @@ from ..core.balancer import Load
 from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import Backend
+from .cuts import set_cut
 from .sides import Dial, Side
 from .sockets import Network
 from .streams import Streams
@@ -115,6 +116,9 @@ class Dialer:
         side = Side(sock, sock.fileno(), network.is_on_wire(backend.address))
         side.backend = backend
         side.dial = dial
+        judge = network.judge
+        if judge is not None and not judge.admits(sock, dial.client_ip, dial.route.front, backend):
+            set_cut(side, True)  # so the backend is silent
         dial.backend_side = side
         dial.started_s = now_s
         dial.served_count = dial.balancer.served_count
@@ -201,7 +205,9 @@ class Dialer:
 
     def _check_attempt(self, dial: Dial, now_s: float) -> None:
         """End an attempt that has waited too long for its backend or its client."""
+        assert dial.backend_side is not None
         waited_s = now_s - dial.started_s
+        is_overdue = waited_s >= CONNECT_TIMEOUT_MAX_S and not dial.backend_side.is_cut
         if dial.is_connected:
             if now_s - dial.connected_s >= HANDSHAKE_TIMEOUT_S:  # the client is gone, or forged
                 self.cancel(dial)
@@ -211,7 +217,7 @@ class Dialer:
         ):
             dial.timed_out = dial.tried[-1]
             self.on_connect_failed(dial, errno.ETIMEDOUT)
-        elif dial.client is not None and waited_s >= CONNECT_TIMEOUT_MAX_S:
+        elif dial.client is not None and is_overdue:
             self.on_connect_failed(dial, errno.ETIMEDOUT)
         elif waited_s >= REPORT_SILENCE_S and not _is_merely_busy(dial, errno.ETIMEDOUT):
             self._report(dial, dial.tried[0], dial.first_error or errno.ETIMEDOUT, is_hidden=False)

@@ -27,6 +27,7 @@ from ..core.balancer import Balancer, Load
 from ..core.failures import Failure
 from ..core.outliers import Outliers
 from . import syn_filters
+from .cuts import set_cut
 from .dialer import CONNECT_TIMEOUT_S, EXHAUSTION_ERRNOS, Dialer
 from .handshakes import Handshakes
 from .sides import BalancerOf, Dial, Listener, Side
@@ -143,6 +144,50 @@ class Engine:
         for listener in list(self._listeners.values()):
             self.close(listener.sock)
         await self._streams.idle.wait()
+
+    # -- node faults
+
+    def holds_syns_of(self, sock: socket.socket) -> bool:
+        """Return whether a socket is one of the relay's listeners, and the wire sees its SYNs."""
+        listener = self._listeners.get(sock.fileno())
+        return listener is not None and listener.address is not None
+
+    def review_cuts(self) -> None:
+        """Cut the connections that `network.judge` does not admit, and heal the others."""
+        if self._handshakes is not None:
+            self._handshakes.set_judge(self.network.judge)
+        for side in list(self._sides.values()):
+            is_cut = side.backend is not None and not self._is_admitted(side)
+            if side.backend is not None and is_cut != side.is_cut:
+                self._set_cut(side, is_cut)
+
+    def _is_admitted(self, backend_side: Side) -> bool:
+        judge = self.network.judge
+        if judge is None:
+            return True
+        origin = backend_side.dial or backend_side.peer
+        assert origin is not None
+        assert origin.balancer is not None
+        assert backend_side.backend is not None
+        front = origin.balancer.route.front
+        return judge.admits(backend_side.sock, origin.client_ip, front, backend_side.backend)
+
+    def _set_cut(self, backend_side: Side, is_cut: bool) -> None:
+        """Cut or heal an attempt to connect, or both sides of an open connection."""
+        if backend_side.dial is not None:
+            backend_side.dial.started_s = self._loop.time()  # its timeout does not count a fault
+            set_cut(backend_side, is_cut)
+            return
+        assert backend_side.peer is not None
+        sides = (backend_side, backend_side.peer)
+        if self._silences is not None and is_cut:
+            for side in sides:
+                self._silences.before_cut(side)
+        for side in sides:
+            set_cut(side, is_cut)
+        if self._silences is not None and not is_cut:
+            for side in sides:
+                self._silences.after_cut(side)
 
     # -- event dispatch
 
@@ -282,6 +327,9 @@ class Engine:
         backend_side.peer = client
         client.peer = backend_side
         client.balancer = dial.balancer
+        client.client_ip = dial.client_ip
+        if backend_side.is_cut:
+            set_cut(client, True)
         self._streams.copy(client, backend_side, until_empty=False)
         if backend_side.peer is None:  # the copy has ended the connection
             return
@@ -304,7 +352,7 @@ class Engine:
             if side.is_on_wire:
                 assert self._silences is not None
                 self._silences.watch(side)
-            else:
+            elif not side.is_cut:
                 keep_alive(side.sock)
 
     # -- shutdown

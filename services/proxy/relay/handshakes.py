@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from . import packets, syn_filters
+from .cuts import Judge
 from .dialer import NO_BACKEND, Dialer
 from .packets import Address, Syn
 from .sides import Dial, Listener
@@ -51,6 +52,7 @@ class Handshakes:
         """Whether another proxy accepts from them too; see `share_listeners`."""
         self.fd = wire.copies.fileno()
         """The descriptor that is readable when `read_syns` has work."""
+        self._judge: Judge | None = None
         self._wire = wire
         self._dialer = dialer
         self._call_later = call_later
@@ -103,6 +105,13 @@ class Handshakes:
             self._update_copies()
             for listener in self._listeners.values():
                 syn_filters.drop_new_syns(listener.sock)
+
+    def set_judge(self, judge: Judge | None) -> None:
+        """Ignore the SYNs that a node fault cuts. No listener is exempt while there are faults."""
+        self._judge = judge
+        if judge is not None:
+            for listener in list(self._exempt.values()):
+                self._end_exemption(listener)
 
     # -- one connection
 
@@ -175,9 +184,11 @@ class Handshakes:
         if balancer is None:  # the accepted socket gets another try
             self._wire.release(syn)
             return
+        client_ip, _ = syn.client
+        if self._judge is not None and self._judge.is_entry_cut(client_ip, balancer.route.front):
+            return
         if len(self._dials) >= HELD_MAX:
             self._dialer.cancel(self._dials.pop(next(iter(self._dials))))
-        client_ip, _ = syn.client
         dial = Dial(listener, balancer, balancer.route, client_ip, syn=syn)
         self._dials[listener, syn.client] = dial
         self._dialer.connect(dial)
@@ -192,6 +203,8 @@ class Handshakes:
         if address is None or self._listeners.get(address) is not listener:
             return
         if self.are_listeners_shared or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
+            return
+        if self._judge is not None:
             return
         self._exempt[address] = listener
         syn_filters.accept_all_syns(listener.sock)

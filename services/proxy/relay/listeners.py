@@ -141,6 +141,10 @@ class Listeners:
                 changes=len(changes),
             )
 
+    def review_cuts(self) -> None:
+        """Apply a change of the node faults to the UDP flows."""
+        self._datagrams.review_cuts()
+
     def freeze(self) -> None:
         """Stop retrying the frontends that could not be bound, and leave rules to the successor."""
         self._bind_errors.clear()

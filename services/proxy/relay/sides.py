@@ -55,6 +55,7 @@ class Side(Struct, eq=False):
     is_ending: bool = False  # its FIN has arrived, perhaps behind unread bytes
     is_shut_down: bool = False  # for writing
     is_bulk: bool = False  # it sends enough for splice(2) to pay off
+    is_cut: bool = False  # a node fault cuts the connection; see `cuts`
     doubt: Doubt | None = None
     has_answered_probe: bool = False
 
@@ -64,6 +65,7 @@ class Side(Struct, eq=False):
 
     # Only on a client's side.
     balancer: Balancer | None = None
+    client_ip: str = ""
 
 
 class Dial(Struct, eq=False):

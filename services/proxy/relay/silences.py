@@ -28,6 +28,7 @@ from typing import Final, NamedTuple
 from pybernetes.tasks import until_tick_s
 
 from ..core.firewall import MUTED_PRIORITY
+from .cuts import set_deaf
 from .handshakes import CallLater
 from .sides import Doubt, Side
 from .streams import Streams
@@ -48,8 +49,6 @@ PROBES_MAX: Final = 4
 SILENCE_MAX_S: Final = 86_400.0
 """A connection is reset after so long a silence. kube-proxy's conntrack forgets it then too."""
 
-_IP_MINTTL: Final = 21
-_TTL_MAX: Final = 255
 _ESTABLISHED: Final = 1
 _CLOSE_WAIT: Final = 8
 _TCP_INFO: Final = struct.Struct("=B23xI28xI68xQ4xI4xI")
@@ -114,6 +113,23 @@ class Silences:
             close_silently_later(peer.sock)
             self._streams.close_side(side)
             self._streams.close_side(peer)
+
+    def before_cut(self, side: Side) -> None:
+        """Forget the doubt about a side. It gets no probes while a node fault cuts it."""
+        if side.doubt is not None:
+            self._trust(side)
+
+    def after_cut(self, side: Side) -> None:
+        """Treat a healed side as silent unless it answers at once: its node may have rebooted."""
+        state = _state_of(side)
+        if not side.is_on_wire or state.tcp_state != _ESTABLISHED:
+            return
+        now_s = self._loop.time()
+        doubt = Doubt(state.segment_count, since_s=now_s, is_from_sibling=True)
+        doubt.is_owed_data = state.unacknowledged_count > 0
+        side.doubt = doubt
+        self._fall_silent(side, doubt)
+        self._probe_silent(side, doubt, now_s)
 
     # -- the two timers
 
@@ -272,7 +288,7 @@ class Silences:
         assert side.peer is not None
         doubt.is_silent = True
         doubt.peer_received_bytes = _state_of(side.peer).received_bytes
-        del self._doubted[side]
+        self._doubted.pop(side, None)
         _set_muted(side.peer, True)
         if not doubt.is_from_sibling:
             self._doubt_siblings(side)
@@ -312,9 +328,9 @@ def _remote_ip(side: Side) -> str:
 
 
 def _is_muted(side: Side) -> bool:
-    """Return whether the other side is silent. The kernel's probes on this one are lost then."""
+    """Return whether the other side is silent or cut. Probes on this one are lost then."""
     assert side.peer is not None
-    return side.peer.doubt is not None and side.peer.doubt.is_silent
+    return side.is_cut or (side.peer.doubt is not None and side.peer.doubt.is_silent)
 
 
 def _has_undelivered_data(side: Side) -> bool:
@@ -330,7 +346,7 @@ def _set_muted(side: Side, is_muted: bool) -> None:
     else:
         # A rootless cluster has no nftables rule on the host. So the socket drops what it receives,
         # until the silence ends or the socket's own keepalive gives up.
-        side.sock.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, _TTL_MAX if is_muted else 0)
+        set_deaf(side.sock, is_muted)
 
 
 def _acknowledge_for(side: Side) -> None:

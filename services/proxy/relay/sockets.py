@@ -17,6 +17,7 @@ from ..core.table import TCP, Backend, Front
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
 from .bound import Bound, Key
+from .cuts import Judge
 from .wire import Wire, host_socket
 
 BACKLOG = 4096
@@ -91,6 +92,8 @@ class Network:
         """Access to the pod network's packets; None if pods have none, or the host forbids it."""
         self.allows: PolicyCheck | None = None
         """The NetworkPolicy check; set only while the cluster has policies."""
+        self.judge: Judge | None = None
+        """Says which connections are cut; set only while there are node faults."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
         self.bound = bound or Bound()

@@ -69,6 +69,13 @@ class Trigger:
         if self._controller is not None:
             self._controller.publisher.on_port_released(front)
 
+    def fronts(self) -> Iterator[Front]:
+        """Yield the addresses at which the gateway listens, if it runs."""
+        if self._controller is not None:
+            yield from (
+                Front(*address) for address in self._controller.publisher.server.addresses()
+            )
+
     def freeze(self) -> None:
         """Stop opening new ports."""
         if self._controller is not None:

@@ -16,7 +16,7 @@ host, which can run several nodes. A `Key` is a Service's (namespace, name).
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -38,7 +38,7 @@ from ..core.compiler import Compiler, Key
 from ..core.host_ports import NodeClaims
 from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
 from ..core.nodes import NOT_SIMULATED, NodeInfo
-from ..core.table import LOOPBACK, Refusal
+from ..core.table import LOOPBACK, Front, Refusal, Route
 from ..core.zone import Zone
 from ..relay.listeners import Listeners
 from ..relay.sockets import is_local_address
@@ -96,6 +96,8 @@ class Follower:
         """With `lags`, Services' routes change as late as kube-proxy's. DNS never lags."""
         self.synced = asyncio.Event()
         """Set once a table built from fully synced informers is being served."""
+        self.apply_routes: Callable[[Mapping[Front, Route | None]], None] = listeners.apply
+        """Serves the changes of the routing table. Node faults replace it."""
         self._services: Informer[Service] = informers.of(Service)
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
         # Simulated nodes receive no traffic.
@@ -103,7 +105,6 @@ class Follower:
         self._compiler = compiler
         self._zone = zone
         self._host_address_override = _read_host_address()
-        self._listeners = listeners
         self._report_refusal = refused
         self._data_dir = data_dir
         self._served_entries: dict[Key, Entry] = {}
@@ -301,7 +302,7 @@ class Follower:
         for entry in entries:
             self._compiler.update(entry.key, entry.service, entry.slices)
         changes = self._compiler.table.commit()
-        self._listeners.apply(changes.routes)
+        self.apply_routes(changes.routes)
         for refusal in changes.refusals:
             self._report_refusal(refusal)
 

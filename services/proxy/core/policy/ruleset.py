@@ -40,7 +40,22 @@ from typing import Final, NamedTuple
 from pybernetes.contracts.policy_table import PODS
 
 from .. import firewall, nft, nfta
-from ..nft import CT_STATUS, DELETE_RULE, NEW_ELEMENTS, NEW_SET, STATUS_DNAT
+from ..nft import (
+    ADDRESS_TYPE,
+    CT_STATUS,
+    DELETE_RULE,
+    ELEMENTS_PER_MESSAGE,
+    FIELD_BYTES,
+    FIRST_KEY_REGISTER,
+    GOTO,
+    JUMP,
+    NEW_ELEMENTS,
+    NEW_SET,
+    PORT_TYPE,
+    PROTOCOL_TYPE,
+    RETURN,
+    STATUS_DNAT,
+)
 from .compiler import Layout
 from .elements import (
     ALLOWED,
@@ -63,34 +78,20 @@ from .model import ADDRESS_BITS, EGRESS, INGRESS, PORT_BITS
 
 # Constants of nftables that only this table needs.
 DELETE_ELEMENTS = 14
-JUMP = -3
-GOTO = -4
-RETURN = -5
 META_MARK = 3
 CT_MARK = 3
 SET_IS_MAP = 0x8
 
-FIELD_BYTES: Final = 4
-"""The size of a register, and so of each field of a key."""
-FIRST_KEY_REGISTER: Final = 8
-"""NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
 RESULT_REGISTER: Final = FIRST_KEY_REGISTER + 8
 """The register for a value that is about to be stored; it lies beyond the longest key."""
 PRIORITY: Final = -199
 """The chain's hook priority: right after conntrack, before marks are set and before DNAT."""
 LOOPBACK_NAME: Final = b"lo\0"
-ELEMENTS_PER_MESSAGE: Final = 1_000
-"""A message's elements form one netlink attribute, whose length field has 16 bits."""
 
-# The IDs of nft's data types, which `nft list ruleset` uses to print the elements.
-_ADDRESS_TYPE: Final = 7
-_PROTOCOL_TYPE: Final = 12
-_PORT_TYPE: Final = 13
+# Two more of nft's data types.
 _MARK_TYPE: Final = 19
 _CURSOR_TYPE: Final = 23
-_TYPE_BITS: Final = 6
-"""The type of a key with several fields packs their IDs, with this many bits for each."""
-_FRONT_TYPES: Final = (_ADDRESS_TYPE, _PROTOCOL_TYPE, _PORT_TYPE)
+_FRONT_TYPES: Final = (ADDRESS_TYPE, PROTOCOL_TYPE, PORT_TYPE)
 
 
 class _SetType(NamedTuple):
@@ -101,20 +102,20 @@ class _SetType(NamedTuple):
 
 
 _SETS: Final[Mapping[str, _SetType]] = {
-    NODES: _SetType(key=(_ADDRESS_TYPE,)),
+    NODES: _SetType(key=(ADDRESS_TYPE,)),
     # The pods whose policies are enforced: IP and checksum of the UID. No rule uses this set.
-    PODS: _SetType(key=(_ADDRESS_TYPE, _MARK_TYPE)),
+    PODS: _SetType(key=(ADDRESS_TYPE, _MARK_TYPE)),
     # Each pod's IP twice, to recognise a connection from a pod to itself.
-    SELF: _SetType(key=(_ADDRESS_TYPE, _ADDRESS_TYPE)),
+    SELF: _SetType(key=(ADDRESS_TYPE, ADDRESS_TYPE)),
     # The frontends that have a list of backends, and those with too many backends for a list.
     FRONTS: _SetType(key=_FRONT_TYPES),
     LARGE_FRONTS: _SetType(key=_FRONT_TYPES),
-    NAMED_PORTS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE, _PROTOCOL_TYPE, _PORT_TYPE)),
+    NAMED_PORTS: _SetType(key=(ADDRESS_TYPE, _CURSOR_TYPE, PROTOCOL_TYPE, PORT_TYPE)),
     # The lists of backends: (frontend, backend's address and port) -> the next backend.
-    NEXT_ADDRESS: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_ADDRESS_TYPE),
-    NEXT_PORT: _SetType(key=(*_FRONT_TYPES, _ADDRESS_TYPE, _MARK_TYPE), value=_MARK_TYPE),
-    EGRESS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
-    INGRESS: _SetType(key=(_ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
+    NEXT_ADDRESS: _SetType(key=(*_FRONT_TYPES, ADDRESS_TYPE, _MARK_TYPE), value=ADDRESS_TYPE),
+    NEXT_PORT: _SetType(key=(*_FRONT_TYPES, ADDRESS_TYPE, _MARK_TYPE), value=_MARK_TYPE),
+    EGRESS: _SetType(key=(ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
+    INGRESS: _SetType(key=(ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),
 }
 """The sets and maps that exist whatever the policies are."""
 
@@ -229,19 +230,10 @@ def _set_definitions(table: str, layout: Layout) -> Iterator[nft.Message]:
     """Yield the messages that create the fixed sets, and a set of grants for each shape."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
-        ports = (_PROTOCOL_TYPE, _PORT_TYPE) if shape.has_port_in_key else ()
-        sets[_set_name(shape)] = _SetType(key=(_CURSOR_TYPE, _ADDRESS_TYPE, *ports))
+        ports = (PROTOCOL_TYPE, PORT_TYPE) if shape.has_port_in_key else ()
+        sets[_set_name(shape)] = _SetType(key=(_CURSOR_TYPE, ADDRESS_TYPE, *ports))
     for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
-        key_type = 0
-        for field_type in field_types:
-            key_type = (key_type << _TYPE_BITS) | field_type
-        definition: nft.Attributes = {
-            nfta.SET_TABLE: table,
-            nfta.SET_NAME: name,
-            nfta.SET_KEY_TYPE: key_type,
-            nfta.SET_KEY_LEN: FIELD_BYTES * len(field_types),
-            nfta.SET_ID: set_id,
-        }
+        definition = nft.set_definition(table, name, field_types, set_id)
         if value_type is not None:
             definition[nfta.SET_FLAGS] = SET_IS_MAP
             definition[nfta.SET_DATA_TYPE] = value_type

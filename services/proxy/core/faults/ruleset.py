@@ -1,0 +1,227 @@
+"""The nftables table that drops the packets between sides that are cut.
+
+It is of the `bridge` family, and sees every packet that enters or leaves a pod with the addresses
+that the pod sees. So it needs no conntrack, and a local sender gets no error. ARP passes.
+
+One end of such a packet is always in a node's network. The rules go through four steps:
+
+1. Accept the relay's spared legs, and what passes between the host and a node agent.
+2. If the other end is a landmark, drop the packet if the landmark's side is cut from the node.
+3. Drop the packets of the nodes that are down.
+4. For each isolation, drop the packets that cross it.
+
+Nodes are elements of sets, so the number of rules does not depend on the size of a fault.
+`core/nft.py` explains how a rule is written.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from ipaddress import IPv4Address, IPv4Network, collapse_addresses
+from typing import Final, NamedTuple
+
+from pybernetes.contracts.node_faults import OUTSIDE, Fault, Kind
+
+from .. import nft, nfta
+from ..firewall import TCP_PROTOCOL, UDP_PROTOCOL
+from ..table import TCP, UDP, Backend, Front
+from .cuts import NO_SIDE, Cuts
+
+CHAIN: Final = "cuts"
+SPARED: Final = "spared"
+PORT_NAME_PREFIX: Final = b"pyb"
+"""How the names of the bridge's ports begin."""
+PRIORITY: Final = -200
+"""The chains run before br_netfilter, whose priority is 0, passes a packet through NAT."""
+
+_ETHERTYPE_IPV4: Final = b"\x08\x00"
+_PROTOCOL_NUMBERS: Final = {TCP: TCP_PROTOCOL, UDP: UDP_PROTOCOL}
+_FRONT_TYPES: Final = (nft.ADDRESS_TYPE, nft.PROTOCOL_TYPE, nft.PORT_TYPE)
+_ACCEPT: Final = nft.verdict(nft.ACCEPT)
+_DROP: Final = nft.verdict(nft.DROP)
+
+
+class SparedLeg(NamedTuple):
+    """A connection from the relay to a backend, which passes although its ends seem to be cut.
+
+    For example, a pod that reaches itself through a Service sees the host's address as the source.
+    """
+
+    source: Front
+    backend: Backend
+
+
+class _End(NamedTuple):
+    """The source or the destination of a packet. Each function loads a value into a register."""
+
+    address: Callable[[int], bytes]
+    port: Callable[[int], bytes]
+
+    def is_in(self, name: str, *, is_negated: bool = False) -> bytes:
+        """Match by a set of networks."""
+        return self.address(nft.REGISTER) + nft.in_set(name, is_negated=is_negated)
+
+    def is_at(self, name: str) -> bytes:
+        """Match by a set of fronts."""
+        return _key_is_in(name, self.address, _load_protocol, self.port)
+
+
+_SOURCE: Final = _End(nft.source, nft.source_port)
+_DESTINATION: Final = _End(nft.destination, nft.destination_port)
+_DIRECTIONS: Final = ((_SOURCE, _DESTINATION), (_DESTINATION, _SOURCE))
+
+
+class _Sets:
+    """Collects the messages that create a table's sets."""
+
+    def __init__(self, table: str, cuts: Cuts) -> None:
+        self.messages: list[nft.Message] = []
+        self._table = table
+        self._networks_by_node = cuts.faults.networks
+        self._names: dict[tuple[IPv4Network, ...], str] = {}
+
+    def of_nodes(self, nodes: Iterable[str]) -> str:
+        """Return the name of a set with the networks of these nodes."""
+        return self.of_networks(
+            IPv4Network(cidr) for node in nodes for cidr in self._networks_by_node.get(node, ())
+        )
+
+    def of_networks(self, networks: Iterable[IPv4Network]) -> str:
+        """Return the name of a set with these networks."""
+        collapsed = tuple(collapse_addresses(networks))
+        if collapsed not in self._names:
+            name = self._names[collapsed] = f"networks{len(self._names)}"
+            self._define(name, (nft.ADDRESS_TYPE,), nft.SET_HAS_INTERVALS)
+            self.messages += _additions(self._table, name, list(map(_interval, collapsed)))
+        return self._names[collapsed]
+
+    def of_fronts(self, fronts: Iterable[Front]) -> str:
+        """Return the name of a new set with these fronts."""
+        name = f"fronts{len(self.messages)}"
+        self._define(name, _FRONT_TYPES)
+        elements = [nft.encode(nft.element(_front_key(front))) for front in sorted(fronts)]
+        self.messages += _additions(self._table, name, elements)
+        return name
+
+    def add_spared(self, legs: Collection[SparedLeg]) -> None:
+        """Create the set SPARED."""
+        self._define(SPARED, (*_FRONT_TYPES, nft.ADDRESS_TYPE, nft.PORT_TYPE))
+        self.messages += sparing(self._table, legs)
+
+    def _define(self, name: str, field_types: Sequence[int], flags: int = 0) -> None:
+        definition = nft.set_definition(self._table, name, field_types, set_id=len(self.messages))
+        self.messages.append((nft.NEW_SET, nft.CREATE, {**definition, nfta.SET_FLAGS: flags}))
+
+
+def creation(table: str, cuts: Cuts, spared: Collection[SparedLeg] = ()) -> list[nft.Message]:
+    """Return the messages that replace the table."""
+    sets = _Sets(table, cuts)
+    sets.add_spared(spared)
+    rules = [
+        *_exception_rules(cuts, sets),
+        *_landmark_rules(cuts, sets),
+        *_fault_rules(cuts.faults.faults, sets),
+    ]
+    messages = [*nft.empty_table(table), *sets.messages]
+    messages.append((nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: CHAIN}))
+    messages += (nft.rule(table, CHAIN, rule) for rule in rules)
+    is_ipv4 = nft.meta(nft.META_PROTOCOL) + nft.compare(_ETHERTYPE_IPV4)
+    for name, hook, interface in (
+        ("prerouting", nft.PREROUTING, nft.META_IIFNAME),
+        ("postrouting", nft.POSTROUTING, nft.META_OIFNAME),
+    ):
+        is_our_port = nft.meta(interface) + nft.compare(PORT_NAME_PREFIX)
+        entry = is_our_port + is_ipv4 + nft.verdict(nft.GOTO, CHAIN)
+        messages += nft.base_chain(table, name, "filter", hook, PRIORITY, [entry])
+    return messages
+
+
+def sparing(table: str, legs: Collection[SparedLeg]) -> list[nft.Message]:
+    """Return the messages that add spared legs to the table."""
+    keys = (
+        _front_key(source) + IPv4Address(backend.address).packed + _port_field(backend.port)
+        for source, backend in sorted(legs)
+    )
+    return _additions(table, SPARED, [nft.encode(nft.element(key)) for key in keys])
+
+
+def _exception_rules(cuts: Cuts, sets: _Sets) -> Iterator[bytes]:
+    host = sets.of_networks(map(IPv4Network, cuts.landmarks.host_ips))
+    agents = sets.of_fronts(cuts.landmarks.agents)
+    for one, other in _DIRECTIONS:
+        leg = (one.address, _load_protocol, one.port, other.address, other.port)
+        yield _key_is_in(SPARED, *leg) + _ACCEPT
+        yield one.is_in(host) + other.is_at(agents) + _ACCEPT
+
+
+def _landmark_rules(cuts: Cuts, sets: _Sets) -> Iterator[bytes]:
+    landmarks = cuts.landmarks
+    # Each entry has the match, the set with some landmarks, and their side.
+    groups = []
+    for side in sorted(set(landmarks.fronts.values())):
+        fronts = (front for front, its_side in landmarks.fronts.items() if its_side == side)
+        groups.append((sets.of_fronts(fronts), side, True))
+    groups.append((sets.of_networks(map(IPv4Network, landmarks.host_ips)), OUTSIDE, False))
+    groups.append((sets.of_networks(landmarks.services), NO_SIDE, False))
+    for name, side, has_ports in groups:
+        cut_nodes = sets.of_nodes(node for node in cuts.faults.networks if cuts.is_cut(node, side))
+        for one, other in _DIRECTIONS:
+            is_landmark = one.is_at(name) if has_ports else one.is_in(name)
+            if cuts.is_cut(side, OUTSIDE):  # and so from the nodes that no fault names
+                named_nodes = sets.of_nodes(cuts.faults.networks)
+                yield is_landmark + other.is_in(named_nodes, is_negated=True) + _DROP
+            yield is_landmark + other.is_in(cut_nodes) + _DROP
+            yield is_landmark + _ACCEPT
+
+
+def _fault_rules(faults: Sequence[Fault], sets: _Sets) -> Iterator[bytes]:
+    down = (node for fault in faults if fault.kind is not Kind.ISOLATE for node in fault.nodes)
+    down_nodes = sets.of_nodes(down)
+    yield _SOURCE.is_in(down_nodes) + _DROP
+    yield _DESTINATION.is_in(down_nodes) + _DROP
+    for fault in faults:
+        if fault.kind is not Kind.ISOLATE:
+            continue
+        nodes = sets.of_nodes(fault.nodes)
+        for one, other in _DIRECTIONS:
+            if fault.peers:
+                is_beyond = other.is_in(sets.of_nodes(fault.peers))
+            else:
+                is_beyond = other.is_in(nodes, is_negated=True)
+            yield one.is_in(nodes) + is_beyond + _DROP
+
+
+def _load_protocol(register: int) -> bytes:
+    return nft.meta(nft.META_L4PROTO, register)
+
+
+def _key_is_in(name: str, *loaders: Callable[[int], bytes]) -> bytes:
+    """Match if a set has the key that consists of these fields."""
+    loads = (load(register) for register, load in enumerate(loaders, nft.FIRST_KEY_REGISTER))
+    return b"".join(loads) + nft.in_set(name, nft.FIRST_KEY_REGISTER)
+
+
+def _front_key(front: Front) -> bytes:
+    protocol = bytes([_PROTOCOL_NUMBERS[front.protocol]]).ljust(nft.FIELD_BYTES, b"\0")
+    return IPv4Address(front.address).packed + protocol + _port_field(front.port)
+
+
+def _port_field(port: int) -> bytes:
+    return port.to_bytes(2).ljust(nft.FIELD_BYTES, b"\0")
+
+
+def _interval(network: IPv4Network) -> bytes:
+    """Return the two elements that stand for a network: its first address, and its last + 1."""
+    end: nft.Attributes = {
+        nfta.SET_ELEM_KEY: {nfta.DATA_VALUE: (network.broadcast_address + 1).packed},
+        nfta.SET_ELEM_FLAGS: nft.ELEMENT_ENDS_INTERVAL,
+    }
+    start = nft.element(network.network_address.packed)
+    return nft.encode(start) + nft.encode({nfta.LIST_ELEM: end})
+
+
+def _additions(table: str, name: str, elements: Sequence[bytes]) -> list[nft.Message]:
+    """Return the messages that add encoded elements to a set."""
+    messages = []
+    for first in range(0, len(elements), nft.ELEMENTS_PER_MESSAGE):
+        encoded = b"".join(elements[first : first + nft.ELEMENTS_PER_MESSAGE])
+        messages.append((nft.NEW_ELEMENTS, nft.CREATE, nft.element_list(table, name, encoded)))
+    return messages

@@ -1,0 +1,1 @@
+"""Enforces the network's part of node faults (ADR 50)."""

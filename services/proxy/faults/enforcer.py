@@ -1,0 +1,273 @@
+"""Makes packets vanish between the sides that node faults cut.
+
+Two parts share the work, and `core/faults/cuts.py` tells both the side of an address:
+
+- An nftables table drops the packets of pods. It outlives the proxy.
+- The relay decides for the connections that it terminates, as the table sees only their two legs.
+
+A leg that the table would drop although its connection is whole is *spared*: listed in the table.
+
+Everything here blocks, for milliseconds. So no connection is relayed while the two parts disagree.
+"""
+
+import asyncio
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from pybernetes.contracts.node_faults import OUTSIDE, NodeFaults
+from pybernetes.logs import get_logger
+
+from ..config import cluster_networks
+from ..core import nft
+from ..core.faults import ruleset
+from ..core.faults.cuts import ADDRESSES_MAX, NO_SIDE, Cuts, find_landmarks
+from ..core.faults.ruleset import SparedLeg
+from ..core.faults.stale_routes import StaleRoutes
+from ..core.table import PROTOCOLS, Backend, Front, Route
+from ..firewall.nftables import Nftables
+from ..relay.cuts import set_deaf
+from ..relay.sockets import is_local_address
+from .parts import Parts
+
+REVIEW_S: Final = 1.0
+"""The interval in which closed legs leave the table, and failures are retried."""
+ANY_POD_NUMBER: Final = 2
+"""The position of an address in the pod network that is no node's."""
+
+log = get_logger("node-faults")
+
+
+class Enforcer:
+    """Keeps the table, the relay and the routes in line with the faults. The relay's `Judge`."""
+
+    def __init__(self, parts: Parts, nftables: Nftables, table: str) -> None:
+        self._parts = parts
+        self._network = parts.engine.network
+        self._nftables = nftables
+        self._table = table
+        self._faults = NodeFaults()
+        self._cuts: Cuts | None = None
+        """What the table enforces; None if there is no table."""
+        self._spared: set[SparedLeg] = set()
+        self._new_table_legs: set[SparedLeg] | None = None
+        """The spared legs for the next table, while the open connections are being reviewed."""
+        self._stale_routes = StaleRoutes()
+        self._is_active = asyncio.Event()
+        self._is_review_scheduled = False
+        self._network.bound.on_claim = self._review_soon
+        self._is_host = lru_cache(maxsize=ADDRESSES_MAX)(_is_host_address)
+
+    def refusal(self, faults: NodeFaults) -> str:
+        """Return why the kernel rejects the table for these faults; else ""."""
+        trial = f"{self._table}-trial"
+        try:
+            messages = ruleset.creation(trial, self._observe(faults))
+            self._nftables.commit([*messages, *nft.deletion(trial)], nft.BRIDGE)
+        except OSError as error:
+            return (
+                f"the proxy cannot filter the pod bridge: {error.strerror}; this needs"
+                " CAP_NET_ADMIN, and a kernel with CONFIG_NF_TABLES_BRIDGE, as the common"
+                " distributions have"
+            )
+        return ""
+
+    def enforce(self, faults: NodeFaults) -> None:
+        """Make these faults real, and end all others. Raises OSError."""
+        self._faults = faults
+        if faults.networks:
+            self._is_active.set()
+            self._parts.follower.apply_routes = self._apply_routes
+            self._serve_routes({})
+            self._review(is_forced=True)
+        else:
+            self._nftables.remove(self._table, nft.BRIDGE)
+            self._serve_routes({})
+            self._parts.follower.apply_routes = self._parts.listeners.apply
+            self._release_relay()
+        log.info("enforced", faults="; ".join(fault.describe() for fault in faults.faults))
+
+    async def run(self) -> None:
+        """Review the enforcement while there are faults, until cancelled."""
+        last_error = ""
+        try:
+            while True:
+                await self._is_active.wait()
+                try:
+                    is_missing = await self._goes_missing(within_s=REVIEW_S)
+                    if self._is_active.is_set():
+                        self._review(is_forced=is_missing)
+                    last_error = ""
+                except OSError as error:
+                    if str(error) != last_error:
+                        log.error("cannot enforce the node faults, will retry", error=str(error))
+                    last_error = str(error)
+                    await asyncio.sleep(REVIEW_S)
+        finally:
+            # After an upgrade, this proxy would not learn of the healing. The table stays.
+            self._release_relay()
+
+    # -- the relay's questions
+
+    def is_entry_cut(self, client_ip: str, front: Front) -> bool:
+        """Return whether a client's packets must not reach a frontend."""
+        cuts = self._cuts
+        assert cuts is not None
+        client_side = self._client_side(cuts, client_ip)
+        return cuts.is_cut(client_side, cuts.entry_side(client_side, front))
+
+    def admits(self, leg: socket.socket, client_ip: str, front: Front, backend: Backend) -> bool:
+        """Return whether a client may reach a backend; if so, spare `leg` if it needs that."""
+        cuts = self._cuts
+        assert cuts is not None
+        if cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend):
+            return False
+        # Only a socket with a priority takes its client's IP; see `firewall/client_addresses.py`.
+        has_priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
+        source_ips = {client_ip} if has_priority else {client_ip, *cuts.landmarks.host_ips}
+        backend_side = cuts.side_of(Front(*backend, front.protocol))
+        cut_ips = [ip for ip in source_ips if cuts.is_cut(cuts.side_of_ip(ip), backend_side)]
+        if cut_ips:
+            try:
+                port = _bound_port(leg)
+                self._spare({SparedLeg(Front(ip, port, front.protocol), backend) for ip in cut_ips})
+            except OSError as error:
+                log.error("cannot let a connection pass a node fault", error=str(error))
+        return True
+
+    def _client_side(self, cuts: Cuts, client_ip: str) -> str:
+        side = cuts.side_of_ip(client_ip)
+        # The host uses a node's IP or a ClusterIP as the source when it connects to that address.
+        is_host = side == NO_SIDE or (side != OUTSIDE and self._is_host(client_ip))
+        return OUTSIDE if is_host else side
+
+    def _spare(self, legs: set[SparedLeg]) -> None:
+        if self._new_table_legs is not None:
+            self._new_table_legs |= legs
+        else:
+            self._spared |= legs
+            self._nftables.commit(ruleset.sparing(self._table, legs), nft.BRIDGE)
+
+    # -- routes
+
+    def _apply_routes(self, changes: Mapping[Front, Route | None]) -> None:
+        """Take the place of `Listeners.apply` while there are faults."""
+        self._serve_routes(changes)
+        self._review_soon()
+
+    def _serve_routes(self, changes: Mapping[Front, Route | None]) -> None:
+        """Serve the current routes, combined with the stale ones of the nodes that are cut off."""
+        compiler = self._parts.compiler
+        listeners = self._parts.listeners
+        current = compiler.table.routes
+        combined = {}
+        for front in self._stale_routes.update(self._faults, current).union(changes):
+            route = self._stale_routes.route_of(front, current.get(front), compiler.nodes)
+            if route != listeners.routes.get(front):
+                combined[front] = route
+        listeners.apply(combined)
+
+    # -- the table and the relay
+
+    async def _goes_missing(self, within_s: float) -> bool:
+        try:
+            async with asyncio.timeout(within_s):
+                await self._nftables.wait_until_missing(self._table, family=nft.BRIDGE)
+        except TimeoutError:
+            return False
+        return True
+
+    def _review_soon(self) -> None:
+        """Schedule a review, which so precedes the first client of a new listener."""
+
+        def review() -> None:
+            self._is_review_scheduled = False
+            if self._is_active.is_set():
+                with suppress(OSError):  # `run` retries, and logs the error
+                    self._review(is_forced=False)
+
+        if self._is_active.is_set() and not self._is_review_scheduled:
+            self._is_review_scheduled = True
+            asyncio.get_running_loop().call_soon(review)
+
+    def _review(self, *, is_forced: bool) -> None:
+        """Bring the table and the relay in line with the cluster. Raises OSError."""
+        cuts = self._observe(self._faults)
+        old = self._cuts
+        has_changed = old is None or (old.faults, old.landmarks) != (cuts.faults, cuts.landmarks)
+        if is_forced or has_changed or self._spared:
+            # The table comes first: a connection that is healed probes its ends at once.
+            if is_forced or has_changed:
+                self._write_table(cuts, self._spared)
+            self._cuts = cuts
+            self._network.judge = self
+            legs = self._new_table_legs = set()
+            self._parts.engine.review_cuts()
+            self._parts.listeners.review_cuts()
+            self._new_table_legs = None
+            if legs != self._spared:
+                self._write_table(cuts, legs)
+        self._review_listeners()
+
+    def _write_table(self, cuts: Cuts, spared: set[SparedLeg]) -> None:
+        self._nftables.commit(ruleset.creation(self._table, cuts, spared), nft.BRIDGE)
+        self._spared = spared
+
+    def _release_relay(self) -> None:
+        self._is_active.clear()
+        self._cuts = None
+        self._spared = set()
+        self._network.judge = None
+        self._parts.engine.review_cuts()
+        self._parts.listeners.review_cuts()
+        self._review_listeners()
+
+    def _review_listeners(self) -> None:
+        """Deafen the listeners that the host must not reach, unless the relay holds their SYNs."""
+        cuts = self._cuts
+        for key, sock in self._network.bound.all():
+            is_tcp_on_host = key.is_on_host and key.kind == socket.SOCK_STREAM
+            if is_tcp_on_host and not self._parts.engine.holds_syns_of(sock):
+                front = Front(key.address, key.port)
+                set_deaf(sock, cuts is not None and cuts.is_cut(OUTSIDE, cuts.side_of(front)))
+
+    def _observe(self, faults: NodeFaults) -> Cuts:
+        """Return the cuts of some faults in today's cluster. Raises OSError."""
+        config = self._parts.config
+        networks = cluster_networks(config)
+        other_ranges = (IPv4Network(config.service_cidr), networks.load_balancers)
+        dns = [Front(config.dns_address, config.dns_port, protocol) for protocol in PROTOCOLS]
+        landmarks = find_landmarks(
+            faults,
+            self._parts.listeners.routes,
+            self._parts.compiler.nodes,
+            services=(networks.services, *filter(None, other_ranges)),
+            host_ip=self._source_towards(str(networks.pods[ANY_POD_NUMBER])),
+            dns=dns if config.dns_address else (),
+            outside=self._parts.outside_servers(),
+        )
+        return Cuts(faults, landmarks)
+
+    def _source_towards(self, pod_ip: str) -> str:
+        """Return the host's address on the bridge, or 0.0.0.0 if no route leads there yet."""
+        with self._network.socket_for(pod_ip, socket.SOCK_DGRAM) as sock:
+            with suppress(OSError):
+                sock.connect((pod_ip, 1))  # sends nothing
+            return str(sock.getsockname()[0])
+
+
+def _is_host_address(ip: str) -> bool:
+    """Return whether a client with a node's address is the host. A rootless host has 127.0.0.1."""
+    return not IPv4Address(ip).is_loopback and is_local_address(ip)
+
+
+def _bound_port(sock: socket.socket) -> int:
+    """Return a socket's local port; choose one if it has none yet. Raises OSError."""
+    _, port = sock.getsockname()
+    if not port:
+        sock.bind(("", 0))
+        _, port = sock.getsockname()
+    return int(port)

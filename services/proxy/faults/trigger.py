@@ -1,0 +1,87 @@
+"""Starts the enforcement of node faults, and imports its code, once there is a fault."""
+
+import asyncio
+from contextlib import suppress
+from ipaddress import IPv4Network
+from typing import TYPE_CHECKING
+
+from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
+from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
+
+from ..config import Config, has_host_bridge
+from ..core import nft
+from ..core.firewall import fault_table
+from ..firewall.nftables import Nftables
+from .parts import Parts
+
+if TYPE_CHECKING:
+    from .enforcer import Enforcer
+
+
+class Faults:
+    """The proxy's `fault_enforcer.Enforcer`."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+        self._nftables = parts.engine.network.nftables
+        self._table = fault_table(IPv4Network(parts.config.cluster_cidr))
+        self._enforcer: Enforcer | None = None
+        self._has_enforcer = asyncio.Event()
+        self._is_retired = False
+
+    async def refusal(self, faults: NodeFaults) -> str:
+        """Return why the packets of these faults would not vanish; else ""."""
+        if not faults.networks:
+            return ""
+        if self._nftables is None:
+            return (
+                f"the pods of {format_names(faults.networks)} share the host's network, so their"
+                " packets cannot be dropped; run the cluster as root, or with"
+                " `--rootless-network isolated` on a host that allows user namespaces"
+            )
+        is_isolating = any(fault.kind is Kind.ISOLATE for fault in faults.faults)
+        if is_isolating and not is_bridge_filtered():
+            return (
+                f"{NO_BRIDGE_FILTER.cause}, so Services would lose track of a client's node; run"
+                f" `{NO_BRIDGE_FILTER.fix}` and restart the cluster, or stop or pause the node"
+            )
+        return self._load_enforcer(self._nftables).refusal(faults)
+
+    async def enforce(self, faults: NodeFaults) -> None:
+        """Drop the packets of these faults, and no others. Raises OSError."""
+        nftables = self._nftables
+        if nftables is None:
+            return
+        if self._is_retired:
+            raise OSError("the proxy is being upgraded; try again")
+        if faults.networks or self._enforcer is not None or self._has_table(nftables):
+            self._load_enforcer(nftables).enforce(faults)
+
+    async def run(self) -> None:
+        """Keep the faults in force. Cancelling this leaves them to the next proxy."""
+        try:
+            await self._has_enforcer.wait()
+            assert self._enforcer is not None
+            await self._enforcer.run()
+        finally:
+            self._is_retired = True
+
+    def _load_enforcer(self, nftables: Nftables) -> "Enforcer":
+        if self._enforcer is None:
+            from .enforcer import Enforcer
+
+            self._enforcer = Enforcer(self._parts, nftables, self._table)
+            self._has_enforcer.set()
+        return self._enforcer
+
+    def _has_table(self, nftables: Nftables) -> bool:
+        with suppress(OSError):  # without nftables, or permission to use it, no table was created
+            return nftables.has_table(self._table, nft.BRIDGE)
+        return False
+
+
+def remove(config: Config) -> None:
+    """Delete the faults' nftables table on the host. Raises OSError."""
+    if has_host_bridge(config):
+        Nftables().remove(fault_table(IPv4Network(config.cluster_cidr)), nft.BRIDGE)
