@@ -32,7 +32,7 @@ from typing import Any
 from pybernetes import logs
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
-from pybernetes.component.run import Service, serve
+from pybernetes.component.run import RestartRequested, Service, serve
 from pybernetes.linux import activation
 from pybernetes.linux.activation import Activation
 from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
@@ -240,13 +240,22 @@ class _Service:
         with self.log.open("a") as log:
             write_to(log)
             try:
-                await serve(
-                    self._drain_on_crash(start), self.settings(config_class), self.stop_requested
-                )
+                await self._serve(config_class, start)
             except Exception as error:
                 logs.get_logger("run").exception("crashed")
                 reason = f"{self.plan.name} crashed: {_describe_error(error)}"
                 crashes.record(ClusterError(with_log_path(reason, self.log)))
+
+    async def _serve(self, config_class: Any, start: Any) -> None:
+        """Run the service, and start it anew whenever it asks for that, as a supervisor would."""
+        while True:
+            try:
+                await serve(
+                    self._drain_on_crash(start), self.settings(config_class), self.stop_requested
+                )
+                return
+            except* RestartRequested:
+                logs.get_logger("run").info("restarting")
 
     def _drain_on_crash(self, start: Any) -> Any:
         """Wrap `start`, so that a crashed service is drained.

@@ -37,6 +37,10 @@ Any other error during startup is blamed on the settings or the host, and gets o
 """
 
 
+class RestartRequested(Exception):
+    """Ends a service of an in-process cluster, where it cannot kill itself, to be started anew."""
+
+
 async def _no_drain() -> None:
     """The default drain, which does nothing."""
 

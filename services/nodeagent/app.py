@@ -400,6 +400,8 @@ def _connect_faults(faults: OwnFaults, pod_parts: _PodParts) -> None:
     faults.pods = pod_parts.manager.pods
     faults.pod_ips = pod_parts.actions.addresses.by_pod
     pod_parts.actions.prober.socket_for = faults.socket_for
+    if simulator := pod_parts.actions.simulator:
+        simulator.pause_gate = faults.pause_gate
 
 
 def _connect_heartbeat(

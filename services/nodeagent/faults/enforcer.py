@@ -12,6 +12,9 @@ A working agent boots the node when it starts, if the node has lost its power.
 
 A working agent that is cut from the control plane closes the `Gate` of its API client. One that is
 cut from the host, on whose network it runs, sends each probe from inside the probed pod.
+
+In a cluster that runs inside a test's process, an agent has no process to kill or freeze. It asks
+to be restarted instead, and while it is paused, its fake pods wait at `pause_gate`.
 """
 
 import asyncio
@@ -27,6 +30,7 @@ from pybernetes import own_process
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.gate import Gate
 from pybernetes.component import fault_directory, fault_enforcer
+from pybernetes.component.run import RestartRequested
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Kind, NodeFaults
 from pybernetes.linux import rootless_network
 from pybernetes.linux.rootless_network import RootlessNetwork
@@ -54,6 +58,8 @@ class OwnFaults:
         """The IP of each pod, by UID."""
         self.on_resumed: Callable[[], None] = lambda: None
         """A hook that is called when a pause has ended."""
+        self.pause_gate = Gate()
+        """Closed while the node is paused."""
         self._config = config
         self._node = config.node_name
         self._runtime = runtime
@@ -70,10 +76,13 @@ class OwnFaults:
     async def refusal(self, faults: NodeFaults) -> str:
         """Return why this node can be neither the subject nor the peer of a fault; else ""."""
         runtime = self._runtime
-        if not own_process.is_claimed:
-            return "its agent runs inside the test's process; use a cluster with processes=True"
         if runtime.name == "fake":
             return ""
+        if not own_process.is_claimed:
+            return (
+                "the pods of a cluster in the test's process share the host's network, which cannot"
+                ' be cut; mark the test with pytest.mark.pybernetes(full=True) or runtime="fake"'
+            )
         if failure := rootless_network.failure(self._config.rootless_network):
             return (
                 f"its pods run under the tracer and have no network to cut ({failure});"
@@ -100,6 +109,7 @@ class OwnFaults:
     async def enforce(self, faults: NodeFaults) -> None:
         """Bring the node into its state; see the module's table. Raises OSError."""
         self._gate.set_closed(faults.is_cut(self._node, CONTROL_PLANE))
+        self.pause_gate.set_closed(faults.has(Kind.PAUSE, self._node))
         self._is_cut_from_host = faults.is_cut(self._node, OUTSIDE)
         if faults.has(Kind.STOP, self._node):
             await self._power.cut()
@@ -107,7 +117,7 @@ class OwnFaults:
                 _kill_self("the node has lost its power")
         elif faults.has(Kind.PAUSE, self._node):
             await self._power.freeze()
-            if not self._is_standby:
+            if not self._is_standby and own_process.is_claimed:
                 # The command gets its response first.
                 asyncio.get_running_loop().call_soon(self._freeze_self)
         elif self._is_standby:
@@ -150,5 +160,7 @@ class OwnFaults:
 def _kill_self(reason: str) -> NoReturn:
     """End this process without a shutdown, which could report or restart something."""
     log.info("exiting", why=reason)
+    if not own_process.is_claimed:
+        raise RestartRequested(reason)
     os.kill(os.getpid(), signal.SIGKILL)
     raise AssertionError("SIGKILL was ignored")

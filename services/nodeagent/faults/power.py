@@ -65,6 +65,8 @@ class Power:
 
     def _stop_processes(self, running: Runs) -> Collection[int]:
         """Stop the containers' processes, and return their PIDs."""
+        if self._runtime.name == "fake":
+            return ()
         first_pids = [run.pid for runs in running.values() for run in runs if run.pid]
         # The process runtime's own processes stop too, which includes containers that are starting.
         pods_dir = self._data_dir.absolute() / "pods"

@@ -50,11 +50,17 @@ def measure(config: Config) -> Machine:
 
 def _node_boot_id(data_dir: Path) -> str:
     """Return the machine's boot ID, with another last group if the node has rebooted by itself."""
+    reboot = last_reboot(data_dir)
+    return f"{node_agents.machine_part(boot_id())}-{reboot}" if reboot else boot_id()
+
+
+def last_reboot(data_dir: Path) -> str:
+    """Return an ID of the node's last boot after `pybernetes node stop`; "" if there was none."""
     try:
         rebooted_ns = (data_dir / REBOOTED).stat().st_mtime_ns
     except FileNotFoundError:
-        return boot_id()
-    return f"{node_agents.machine_part(boot_id())}-{rebooted_ns % (1 << 48):012x}"
+        return ""
+    return f"{rebooted_ns % (1 << 48):012x}"
 
 
 def _huge_pages() -> dict[int, int]:

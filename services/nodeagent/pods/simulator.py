@@ -9,6 +9,7 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from pybernetes.api.core_v1 import ConfigMap, Pod
+from pybernetes.client.gate import Gate
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
@@ -45,6 +46,8 @@ class Simulator:
         addresses: AddressPool,
     ) -> None:
         assert isinstance(runtime, FakeRuntime)
+        self.pause_gate = Gate()
+        """While it is closed, no container starts or exits."""
         self._config = config
         self._runtime = runtime
         self._client = client
@@ -63,6 +66,7 @@ class Simulator:
         decides what to do. Returns the adjusted inputs, and an `Outlook` that says when the pod
         changes next.
         """
+        await self.pause_gate.wait_open()
         pod = inputs.pod
         uid = inputs.pod.metadata.uid
         # Only a live pod from the API server waits for the rules to be up to date.

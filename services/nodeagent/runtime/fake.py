@@ -30,6 +30,8 @@ from ..core.pods.observed import (
     Sandbox,
 )
 from ..core.resources.storage import Storage
+from ..core.simulated.boots import has_rebooted, with_boot, without_earlier_boots
+from ..host import machine
 from . import localhost
 from .protocol import (
     KEPT_RUNS,
@@ -107,6 +109,7 @@ class FakeRuntime(ContainerRuntime):
         self._config = config
         self._clock = clock
         self._world = world or World()
+        self._boot = machine.last_reboot(config.data_dir)
 
     async def start(self, on_change: OnChange) -> None:
         self._world.on_change = on_change
@@ -132,7 +135,8 @@ class FakeRuntime(ContainerRuntime):
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         pod = self._world.pods.setdefault(config.uid, _Pod(config))
-        pod.sandbox = Sandbox(config.ip)
+        # The time tells the agent that the earlier runs were in another sandbox.
+        pod.sandbox = Sandbox(config.ip, created_at=self._clock.now() if pod.runs else None)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -151,7 +155,7 @@ class FakeRuntime(ContainerRuntime):
             ContainerRun(
                 name=config.name,
                 attempt=config.attempt,
-                id=f"fake://{uid}/{config.name}/{config.attempt}",
+                id=with_boot(f"fake://{uid}/{config.name}/{config.attempt}", self._boot),
                 image=config.image,
                 spec_image=config.image,
                 image_id=config.image,
@@ -201,7 +205,10 @@ class FakeRuntime(ContainerRuntime):
         self._world.on_change(uid)
 
     def restore(self, meta: ObjectMeta, observed: Observed) -> None:
-        """Recreate a pod that an earlier process ran."""
+        """Recreate a pod that an earlier process ran. If the node has rebooted, its runs end."""
+        if has_rebooted(observed, self._boot):
+            observed = replace(observed, sandbox=None)
+        observed = without_earlier_boots(observed, self._boot, self._clock.now())
         config = SandboxConfig(
             uid=meta.uid, name=meta.name, namespace=meta.namespace, hostname="", ip=""
         )

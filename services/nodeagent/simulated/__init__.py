@@ -1,5 +1,5 @@
 """One agent for thousands of simulated nodes, whose pods do not really run (like KWOK).
 
-Owns the Nodes with its label, their Leases, and the status of their pods. All its state is in the
-API, so it can crash at any time.
+Owns the Nodes with its label, their Leases, and the status of their pods. Its state is in the API,
+apart from the node faults, so it can crash at any time.
 """

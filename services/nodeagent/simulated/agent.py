@@ -12,13 +12,14 @@ import grpc
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.errors import BadRequest, Unavailable
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..core.simulated.behaviour import PREFIX, behaviour_of
 from ..core.simulated.usage import Loads, PodUsage
 from ..servicers.node import authorize
+from .nodes import Nodes
 from .pods import Pods
 
 WINDOW_S: Final = 10.0
@@ -31,16 +32,19 @@ Caller = grpc.aio.ServicerContext[Any, Any]
 class SimulatedAgent(pb_grpc.NodeAgentServicer):
     """Serves the NodeAgent API for all simulated nodes."""
 
-    def __init__(self, client: ObjectsClient, pods: Pods) -> None:
+    def __init__(self, client: ObjectsClient, nodes: Nodes, pods: Pods) -> None:
+        self._nodes = nodes
         self._client = client
         self._pods = pods
 
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
-        """Return the configured usage of nodes and pods."""
+        """Return the configured usage of the reachable nodes and their pods."""
         authorize(context)
         tracked = self._pods.tracked  # the pods of all simulated nodes, by UID
         loads = Loads(self._pods.rules, self._pods.pods_per_load)
-        nodes = {name: pb.Usage() for name in request.nodes}
+        nodes = {name: pb.Usage() for name in request.nodes if self._nodes.is_reachable(name)}
+        if request.nodes and not nodes:  # an empty reply would stand for one idle node
+            raise Unavailable("the simulated nodes are unreachable")
         if nodes:
             for pod in tracked.values():
                 if (node := nodes.get(pod.node)) is not None:
@@ -52,7 +56,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
             pods=(
                 pb.PodUsage(uid=uid, containers=_usage_by_container(tracked[uid].usage, loads))
                 for uid in request.pod_uids
-                if uid in tracked
+                if uid in tracked and self._nodes.is_reachable(tracked[uid].node)
             ),
         )
 
@@ -61,6 +65,8 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         authorize(context)
         ref = request.container
         pod = await self._client.get(Pod, ref.pod, ref.namespace)
+        if not self._nodes.is_reachable(pod.spec.node_name):
+            raise Unavailable(f"the simulated node {pod.spec.node_name} is unreachable")
         container = ref.container or pod.spec.containers[0].name
         text = behaviour_of(pod, self._pods.rules).of(container).logs
         if not text:

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, aclosing
 
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import fault_directory, fault_enforcer
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
@@ -21,6 +22,7 @@ from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc
 from ..core.simulated.settings import Settings
 from .agent import SimulatedAgent
 from .config import Config
+from .faults import SimulatedEnforcer
 from .nodes import Nodes
 from .pods import Pods
 from .settings import changes, read
@@ -49,11 +51,16 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     pods = Pods(client, nodes, settings.pods, clock, rng)
     volumes = Volumes(client, informers, nodes)
     rpc = RpcServer(config.listen, tls)
-    agent = SimulatedAgent(client, pods)
+    agent = SimulatedAgent(client, nodes, pods)
     v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
     # Announce the service for gRPC reflection and health checks.
     rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)
     serve_progress(progress, rpc)
+    if config.node_faults is not None:  # before any heartbeat, which a down node must not send
+        enforcer = SimulatedEnforcer(config.node_faults, nodes, rng)
+        await resources.enter_async_context(
+            fault_enforcer.serving(config.node_faults, fault_directory.SIMULATED, enforcer, tasks)
+        )
     informers.start()
     await tasks.create_task(nodes.register(), name="register")
     tasks.create_task(nodes.run(), name="nodes")

@@ -1,11 +1,12 @@
 """Creates the configured simulated nodes, and sends their heartbeats.
 
-Each node has a *block* of pod addresses. The `silence` setting is the duration of its Lease. A user
-can mark a node *unreachable* with an annotation, which stops its heartbeats.
+Each node has a *block* of pod addresses. The `silence` setting is the duration of its Lease. A node
+is *unreachable* while an annotation says so, or while `pybernetes node` has stopped or paused it.
+It then writes nothing to the API, and serves no logs or metrics.
 """
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 from typing import Final
 
@@ -23,6 +24,7 @@ from pybernetes.tasks import TaskGroup
 from ..core.node.lease import LEASE_NAMESPACE, lease_patch
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
+from ..core.simulated.boots import FIRST_BOOT, reported_boot
 from ..core.simulated.nodes import NodeAddresses
 from ..core.simulated.settings import Group, Settings
 from .workers import work
@@ -52,8 +54,9 @@ class Nodes:
         release: Release = DEFAULT,
     ) -> None:
         """`agent` is the listen address that all nodes share."""
-        self.on_reachable: Callable[[str], None] = lambda _name: None
+        self.on_reachable: list[Callable[[str], None]] = []
         """Called with a node's name when it is first managed, or becomes reachable again."""
+        self.on_unreachable: list[Callable[[str], None]] = []
         self._client = client
         self._settings = settings
         self._agent_address = agent
@@ -66,6 +69,10 @@ class Nodes:
         self._patched_version: dict[str, int] = {}
         """The resourceVersion that our last patch gave each node, to detect a stale cache."""
         self._unreachable: set[str] = set()
+        self._short_leases: set[str] = set()
+        """The unreachable nodes whose Lease has been shortened."""
+        self._down: Set[str] = frozenset()
+        self._boots: Mapping[str, str] = {}
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._node_cache = informers.of(Node, label_selector=nodes.LABEL)
         self._node_cache.add_handler(self._on_node_event)
@@ -81,8 +88,25 @@ class Nodes:
         return self._blocks.get(name)
 
     def is_reachable(self, name: str) -> bool:
-        """Return whether a node is simulated here and not marked Unreachable."""
+        """Return whether a node is simulated here and not unreachable."""
         return name in self._blocks and name not in self._unreachable
+
+    def boot(self, name: str) -> str:
+        """Return a node's current boot, or the next one while it is stopped."""
+        if name in self._boots:
+            return self._boots[name]
+        node = self._node_cache.get("", name)
+        return FIRST_BOOT if node is None else reported_boot(node)
+
+    def set_faults(self, down: Set[str], boots: Mapping[str, str]) -> None:
+        """Set the nodes that are stopped or paused, and the boots of those ever stopped."""
+        changed = self._down ^ down
+        self._down = down
+        self._boots = boots
+        for name in changed:
+            if node := self._node_cache.get("", name):
+                self._track_reachability(node)
+                self._queue.add(name)
 
     async def follow(self, settings: Settings) -> None:
         """Apply new settings. Raises ApiError."""
@@ -101,6 +125,7 @@ class Nodes:
             for group in self._settings.nodes
             for index in range(1, (group.count or group.min) + 1)
             if nodes.name_of(group, index) not in self._blocks
+            and nodes.name_of(group, index) not in self._down
         )
         async with TaskGroup() as tasks:
             for _ in range(WORKERS):
@@ -136,6 +161,7 @@ class Nodes:
             self._next_beat_s.pop(name, None)
             self._patched_version.pop(name, None)
             self._unreachable.discard(name)
+            self._short_leases.discard(name)
             return
         if name not in self._blocks:
             try:
@@ -143,9 +169,21 @@ class Nodes:
             except LookupError as error:
                 log.error("node cannot be simulated", node=name, why=str(error))
                 return
-        if old is None:
-            self.on_reachable(name)
+        self._track_reachability(new, is_new=old is None)
         self._queue.add(name)
+
+    def _track_reachability(self, node: Node, *, is_new: bool = False) -> None:
+        """Record whether a node is unreachable, and announce a change."""
+        name = node.metadata.name
+        is_unreachable = name in self._down or nodes.is_unreachable(node)
+        if is_unreachable == (name in self._unreachable) and not is_new:
+            return
+        if is_unreachable:
+            self._unreachable.add(name)
+        else:
+            self._unreachable.discard(name)
+        for handler in self.on_unreachable if is_unreachable else self.on_reachable:
+            handler(name)
 
     async def _sync(self, name: str) -> None:
         """Bring a node and its Lease up to date."""
@@ -157,26 +195,29 @@ class Nodes:
             with suppress(NotFound):
                 await self._client.delete(Node, name, uid=node.metadata.uid)
             return
-        if nodes.is_unreachable(node):
-            if name not in self._unreachable:
-                self._unreachable.add(name)
-                await self._renew_lease(node, UNREACHABLE_LEASE_S)
-            return
         if name in self._unreachable:
-            self._unreachable.discard(name)
-            self._next_beat_s.pop(name, None)
-            self.on_reachable(name)
+            await self._shorten_lease(node)
+            return
+        self._short_leases.discard(name)
         await self._beat(node)
         if int(node.metadata.resource_version) < self._patched_version.get(name, 0):
             return  # the cache lacks our last patch, so we would send that patch again
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
-            node, self._settings, addresses, self._clock.now(), self._release
+            node, self._settings, addresses, self._clock.now(), self._release, self.boot(name)
         ):
             written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )
             self._patched_version[name] = int(written.metadata.resource_version)
+
+    async def _shorten_lease(self, node: Node) -> None:
+        """Send an unreachable node's last heartbeat, so that its silence is soon noticed."""
+        name = node.metadata.name
+        self._next_beat_s.pop(name, None)  # the next heartbeat is due as soon as it is reachable
+        if name not in self._short_leases and not nodes.is_known_to_be_silent(node):
+            await self._renew_lease(node, UNREACHABLE_LEASE_S)
+            self._short_leases.add(name)
 
     async def _beat(self, node: Node) -> None:
         """Renew a node's Lease if it is due, and schedule the next renewal."""

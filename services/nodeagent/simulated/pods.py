@@ -33,6 +33,7 @@ from pybernetes.tasks import TaskGroup
 
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
+from ..core.simulated.boots import FIRST_BOOT
 from ..core.simulated.lifecycle import PodIps, PodState, advance, is_steady, is_terminal
 from ..core.simulated.usage import NO_USAGE, PodUsage, usage_of
 from .feed import Feed
@@ -99,7 +100,7 @@ class _Written(Struct, frozen=True, gc=False):
 class TrackedPod:
     """The state kept for each pod."""
 
-    __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "usage")
+    __slots__ = ("boot", "changes_at", "name", "namespace", "node", "offset", "revision", "usage")
 
     def __init__(self, pod: Pod, offset: int | None) -> None:
         self.namespace = intern(pod.metadata.namespace)
@@ -109,9 +110,15 @@ class TrackedPod:
         """The offset of the pod's IP in its node's block; None if it has no address there."""
         self.revision = 0
         """The newest resourceVersion that we wrote or found right. Events up to it are ignored."""
+        self.boot = FIRST_BOOT
+        """The node's boot at the time of `revision`."""
         self.usage = NO_USAGE
         self.changes_at: datetime | None = None
         """The time of the next scheduled transition."""
+
+    def has_seen(self, pod: Pod, boot: str) -> bool:
+        """Return whether this version of the pod has been handled during this boot of its node."""
+        return int(pod.metadata.resource_version) <= self.revision and boot == self.boot
 
 
 class Pods:
@@ -146,7 +153,9 @@ class Pods:
         self._relist_queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         """Nodes whose pods must be relisted."""
         self._skipped_nodes: set[str] = set()
-        """Nodes whose pods were skipped because the node was unknown or unreachable."""
+        """Nodes whose pods may be out of date, because the node was unknown or unreachable."""
+        nodes.on_unreachable.append(self._skipped_nodes.add)
+        nodes.on_reachable.append(self._on_node_reachable)
         # `client.progress` tracks whether this service is idle. It calls our method `left` to list
         # the work that is left. Each queue calls its `moved` callback when it makes progress.
         client.progress.add(self)
@@ -163,7 +172,6 @@ class Pods:
 
     async def run(self) -> None:
         """Watch and reconcile pods until cancelled."""
-        self._nodes.on_reachable = self._on_node_reachable
         async with TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
             tasks.create_task(self._delayed.run(), name="delayed")
@@ -196,12 +204,13 @@ class Pods:
             offset = block.reserve(address) if address else None
             tracked = TrackedPod(pod, offset)
             self._tracked[uid] = tracked
-        revision = int(pod.metadata.resource_version)
-        if revision <= tracked.revision:
+        boot = self._nodes.boot(tracked.node)
+        if tracked.has_seen(pod, boot):
             return
         behaviour = behaviour_of(pod, self.rules)
-        if uid not in self._queued_pods and is_steady(pod, behaviour):
-            tracked.revision = revision
+        if uid not in self._queued_pods and is_steady(pod, behaviour, boot):
+            tracked.revision = int(pod.metadata.resource_version)
+            tracked.boot = boot
             self._set_usage(tracked, usage_of(pod.status, behaviour))
         else:
             self._queued_pods[uid] = pod
@@ -239,11 +248,13 @@ class Pods:
         tracked = self._tracked.get(uid)
         if tracked is None:
             return
-        if queued_pod and int(queued_pod.metadata.resource_version) <= tracked.revision:
+        boot = self._nodes.boot(tracked.node)
+        if queued_pod and tracked.has_seen(queued_pod, boot):
             return
         if not self._nodes.is_reachable(tracked.node):
             tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
             self._skipped_nodes.add(tracked.node)
+            self._set_usage(tracked, NO_USAGE)  # the other pods get its share of a load
             return
         try:
             # The timer of a scheduled transition queues only the UID, so the pod must be fetched.
@@ -256,12 +267,13 @@ class Pods:
             return
         now = self._clock.now()
         behaviour = behaviour_of(pod, self.rules)
-        state = advance(pod, behaviour, self._assign_ips(pod, tracked), now)
+        state = advance(pod, behaviour, self._assign_ips(pod, tracked), now, boot)
         self._set_usage(tracked, usage_of(state.status, behaviour))
         should_delete = state.is_removed  # the pod is terminating, and has stopped
         will_remain = not should_delete or pod.metadata.finalizers
         if will_remain:  # only then is its status worth a write
             await self._write_status(pod, tracked, state)
+        tracked.boot = boot
         if is_terminal(state.status):
             self._free_address(tracked)
         if should_delete:

@@ -28,6 +28,9 @@ class Volumes:
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._cache = informers.of(PersistentVolume, label_selector=local_volumes.NODE)
         self._cache.add_handler(self._on_volume_event)
+        self._waiting: dict[str, set[str]] = {}
+        """By node, the PVs that wait until it is reachable."""
+        nodes.on_reachable.append(self._on_node_reachable)
         # Clients that wait for an idle cluster ask `progress`, which calls `left`. The queue wakes
         # them through `moved` when it has finished some work.
         client.progress.add(self)
@@ -45,6 +48,10 @@ class Volumes:
         if new is not None and (awaits_cleanup(new) or source_of(new)):
             self._queue.add(new.metadata.name)
 
+    def _on_node_reachable(self, node_name: str) -> None:
+        for name in self._waiting.pop(node_name, ()):
+            self._queue.add(name)
+
     async def _sync(self, name: str) -> None:
         volume = self._cache.get("", name)
         if volume is None:
@@ -54,7 +61,9 @@ class Volumes:
         is_on_simulated_node = address_block is not None
         if not is_on_simulated_node:
             return
-        if awaits_cleanup(volume):
+        if not self._nodes.is_reachable(node_name):
+            self._waiting.setdefault(node_name, set()).add(name)
+        elif awaits_cleanup(volume):
             await remove_finalizer(self._client, volume)
         elif source_of(volume):
             await report_copy(self._client, volume)

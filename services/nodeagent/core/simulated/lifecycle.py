@@ -40,6 +40,7 @@ from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, NOT_MOUNTED, Backo
 from ..pods.status import status
 from ..volumes.ephemeral import all_containers
 from .behaviour import Behaviour
+from .boots import FIRST_BOOT, is_of_boot, with_boot, without_earlier_boots
 from .observed import observed_of, started_run
 
 TERMINATED: Final = 143
@@ -74,7 +75,7 @@ def is_terminal(status: PodStatus) -> bool:
     return status.phase in ("Succeeded", "Failed") and not is_running
 
 
-def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
+def is_steady(pod: Pod, behaviour: Behaviour, boot: str = FIRST_BOOT) -> bool:
     """Return whether a pod is terminal, or ready with no change ahead: the common case."""
     meta = pod.metadata
     spec = pod.spec
@@ -96,6 +97,7 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
         and pod_status.phase == "Running"
         and pod_status.observed_generation == meta.generation
         and all(entry.state.running and entry.ready for entry in pod_status.container_statuses)
+        and all(is_of_boot(entry.container_id, boot) for entry in pod_status.container_statuses)
         and all(
             entry.status == "True"
             for entry in pod_status.conditions
@@ -104,9 +106,14 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
     )
 
 
-def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodState:
-    """Advance a pod's simulation to `now`."""
-    observed = observed_of(pod)
+def advance(
+    pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime, boot: str = FIRST_BOOT
+) -> PodState:
+    """Advance a pod's simulation to `now`, on a node whose current boot is `boot`.
+
+    Differs: init containers that have completed do not run again after a reboot.
+    """
+    observed = without_earlier_boots(observed_of(pod), boot, now)
     failures = failures_of(pod, behaviour)
     awaits_volumes = has_mount_failure(failures)
     while True:
@@ -119,7 +126,7 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
             pod=pod,
             observed=observed,
             health=health,
-            backoffs=_backoffs(observed),
+            backoffs=_backoffs(observed, boot),
             now=now,
             failures=failures,
             awaits_volumes=awaits_volumes,
@@ -129,7 +136,7 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
         if due_at > now or not _steps_to_simulate(plan):
             break
         for step in _steps_to_simulate(plan):
-            observed = _apply_step(pod, observed, step, ips, now)
+            observed = _apply_step(pod, observed, step, ips, now, boot)
     return PodState(
         status=status(Report(inputs, plan, ips.node_ip, resize(pod, observed))),
         is_removed=plan.finished,
@@ -163,7 +170,9 @@ def _pre_stop_sleep_s(pod: Pod) -> int:
     return max((hook.sleep.seconds for hook in hooks if hook and hook.sleep), default=0)
 
 
-def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: datetime) -> Observed:
+def _apply_step(
+    pod: Pod, observed: Observed, step: Step, ips: PodIps, now: datetime, boot: str
+) -> Observed:
     """Apply a step to the observed state."""
     match step:
         case CreateSandbox():
@@ -172,7 +181,7 @@ def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: date
             return replace(observed, sandbox=None)
         case StartContainer(name, attempt):
             container = next(spec for spec in all_containers(pod) if spec.name == name)
-            run_id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
+            run_id = with_boot(f"simulated://{pod.metadata.uid}/{name}/{attempt}", boot)
             run = started_run(name, container.image, run_id, attempt, now)
             return _with_run(observed, replace(run, limits=limits_of(pod, container)))
         case StopContainer(name):
@@ -257,10 +266,15 @@ def has_mount_failure(failures: dict[str, Failure]) -> bool:
     return any(failure.reason == NOT_MOUNTED for failure in failures.values())
 
 
-def _backoffs(observed: Observed) -> dict[str, Backoff]:
-    """Return each container's restart backoff, derived from its restart count."""
+def _backoffs(observed: Observed, boot: str) -> dict[str, Backoff]:
+    """Return each container's restart backoff, derived from its restart count.
+
+    A reboot ends a backoff, because a kubelet keeps it in memory.
+    """
     return {
-        name: Backoff(_backoff_delay_s(runs[-1].attempt)) for name, runs in observed.runs.items()
+        name: Backoff(_backoff_delay_s(runs[-1].attempt))
+        for name, runs in observed.runs.items()
+        if is_of_boot(runs[-1].id, boot)
     }
 
 

@@ -22,6 +22,7 @@ from ..node.features import node_features
 from ..node.registration import Registration, taints
 from ..node.report import Machine, NodeCapacity
 from .behaviour import PREFIX
+from .boots import FIRST_BOOT
 from .settings import DEFAULT_CAPACITY, Group, Settings
 
 LABEL: Final = SIMULATED
@@ -64,6 +65,14 @@ def is_unreachable(node: Node) -> bool:
     return node.metadata.annotations.get(FAILS) == UNREACHABLE
 
 
+def is_known_to_be_silent(node: Node) -> bool:
+    """Return whether the control plane has noticed that a node sends no heartbeats."""
+    return any(
+        condition.type == "Ready" and condition.status == "Unknown"
+        for condition in node.status.conditions
+    )
+
+
 def name_of(group: Group, index: int) -> str:
     """Return the name of the `index`th node of a group, which counts from 1."""
     return f"{group.name}-{index}"
@@ -84,6 +93,7 @@ def new_node(
         addresses=addresses,
         now=now,
         release=release,
+        boot=FIRST_BOOT,
     )
     return {**tree, "status": {**node_status, "conditions": node_conditions}}
 
@@ -130,6 +140,7 @@ def repair_patches(
     addresses: NodeAddresses,
     now: datetime,
     release: Release = DEFAULT,
+    boot: str = FIRST_BOOT,
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
@@ -144,7 +155,7 @@ def repair_patches(
     if group:
         capacity = group.full_capacity
     node_status, node_conditions = _status_and_conditions(
-        node, node.metadata.name, capacity, addresses, now, release
+        node, node.metadata.name, capacity, addresses, now, release, boot
     )
     # With `reported_at=now`, only a difference causes a write, never the passing of time.
     if report.needs_report(node, node_status, node_conditions, reported_at=now, now=now):
@@ -162,11 +173,13 @@ def _status_and_conditions(
     addresses: NodeAddresses,
     now: datetime,
     release: Release,
+    boot: str,
 ) -> tuple[Json, list[Json]]:
     """Return a node's desired status, and separately its conditions."""
     machine_id = str(uuid5(_UUID_NAMESPACE, name))
+    boot_id = machine_id if boot == FIRST_BOOT else boot
     node_status = report.status(
-        replace(_MACHINE, machine_id=machine_id, system_uuid=machine_id, boot_id=machine_id),
+        replace(_MACHINE, machine_id=machine_id, system_uuid=machine_id, boot_id=boot_id),
         # All capacity is allocatable. Extended resources that the Node already has are kept.
         report.with_extended(NodeCapacity(capacity, capacity), node),
         node_name=name,

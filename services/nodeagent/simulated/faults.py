@@ -1,0 +1,68 @@
+"""Stops and pauses simulated nodes for `pybernetes node`.
+
+Either fault makes a node unreachable. A stop also gives it a new boot; see
+`core/simulated/boots.py`. A stopped node cannot report that boot, so a file keeps it meanwhile.
+"""
+
+import json
+import random
+from pathlib import Path
+from typing import Final
+from uuid import UUID
+
+from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
+from pybernetes.linux.files import replace_file
+
+from .nodes import Nodes
+
+BOOTS_FILE: Final = "simulated-boots.json"
+"""The newest boot of each node that has been stopped, in the directory of the node faults."""
+
+
+class SimulatedEnforcer:
+    """The `Enforcer` of all simulated nodes."""
+
+    def __init__(self, directory: Path, nodes: Nodes, rng: random.Random) -> None:
+        self._rng = rng
+        self._nodes = nodes
+        self._boots_file = directory / BOOTS_FILE
+        self._boots = _read_boots(self._boots_file)
+        self._stopped: set[str] = set()
+
+    async def refusal(self, faults: NodeFaults) -> str:
+        isolated_sides = {
+            side
+            for fault in faults.faults
+            if fault.kind is Kind.ISOLATE
+            for side in fault.nodes | fault.peers
+        }
+        simulated = [side for side in isolated_sides if self._nodes.block(side) is not None]
+        if not simulated:
+            return ""
+        return (
+            f"simulated nodes have no network to cut: {format_names(simulated)}; pause them"
+            " instead, which looks the same to the control plane"
+        )
+
+    async def enforce(self, faults: NodeFaults) -> None:
+        stopped = _nodes_with(faults, Kind.STOP)
+        if newly_stopped := stopped - self._stopped:
+            self._boots |= {name: self._new_boot() for name in newly_stopped}
+            replace_file(self._boots_file, json.dumps(self._boots).encode(), fsync=False)
+        self._stopped = stopped
+        self._nodes.set_faults(stopped | _nodes_with(faults, Kind.PAUSE), dict(self._boots))
+
+    def _new_boot(self) -> str:
+        return str(UUID(bytes=self._rng.randbytes(16), version=4))
+
+
+def _nodes_with(faults: NodeFaults, kind: Kind) -> set[str]:
+    return {name for fault in faults.faults if fault.kind is kind for name in fault.nodes}
+
+
+def _read_boots(file: Path) -> dict[str, str]:
+    """Return the recorded boots. A power loss of the host may have left the file empty."""
+    try:
+        return dict(json.loads(file.read_bytes()))
+    except (FileNotFoundError, ValueError):
+        return {}
