@@ -66,6 +66,7 @@ def _console(arguments: argparse.Namespace) -> int:
         opens_browser=not arguments.no_browser,
         components=addresses_of(spec),
         hint=partial(hints.with_flag, flag=hints.flag_for(spec.data_dir) if spec else ""),
+        faults=spec.faults if spec else None,
     )
     try:
         app.run(options, partial(print, flush=True))

@@ -38,6 +38,9 @@ def _status(arguments: argparse.Namespace) -> int:
             print(hint.lstrip(), file=sys.stderr)
         local.require_member(spec)  # raises the reason, if this machine may not start
         return 1
+    faults = status.describe_faults(spec)
+    is_unready = bool(faults or control.unready(spec, cluster_status))
+    cluster_status = status.with_faults(spec, cluster_status)
     key_rotation = rotation_state.load(spec)
     backups = history.read(spec)
     certificate_expiry = renewal.expiry(spec)
@@ -72,7 +75,11 @@ def _status(arguments: argparse.Namespace) -> int:
         print(orjson.dumps(document).decode())
         return 0
     gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
-    lines = [status.format_status(cluster_status), renewal.format_expiry(certificate_expiry)]
+    lines = [
+        *faults,
+        status.format_status(cluster_status),
+        renewal.format_expiry(certificate_expiry),
+    ]
     if rotation_line := phases.describe(key_rotation):
         lines.append(rotation_line)
     lines.append(f"Kubernetes:   {spec.kubernetes_version}{gates}")
@@ -89,10 +96,6 @@ def _status(arguments: argparse.Namespace) -> int:
         print(details.format_details(verbose_reports))
     has_errors = any("error" in report for report in verbose_reports.values())
     is_degraded = has_errors or (machine_listing and not listing.is_healthy(machine_listing))
-    if (
-        control.unready(spec, cluster_status)
-        or renewal.has_expired(certificate_expiry)
-        or is_degraded
-    ):
+    if is_unready or renewal.has_expired(certificate_expiry) or is_degraded:
         return 1
     return 0

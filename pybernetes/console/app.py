@@ -47,6 +47,8 @@ class Options:
     """The addresses of the controller and the proxy, whose reports the diagnosis uses."""
     hint: Callable[[str], str]
     """Rewrites a message so that the `pybernetes` commands that it suggests use this cluster."""
+    faults: Path | None = None
+    """The directory of the node faults, if the cluster runs on this machine."""
 
 
 def run(options: Options, echo: Callable[[str], None]) -> None:
@@ -92,7 +94,9 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
     async with connecting as clients:
         user = await _read_user_name(clients)
         async with TaskGroup() as tasks:
-            cluster = Cluster(clients, user, options.components, tasks, options.hint)
+            cluster = Cluster(
+                clients, user, options.components, tasks, options.hint, options.faults
+            )
 
             def new_link() -> str:
                 return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"

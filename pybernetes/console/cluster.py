@@ -7,6 +7,7 @@ and map views (`live`).
 
 import asyncio
 from collections.abc import Callable, Mapping
+from pathlib import Path
 
 from pybernetes.client.connection import Connection
 from pybernetes.client.rest import Response, path_of
@@ -38,12 +39,13 @@ class Cluster:
         components: Addresses,
         tasks: asyncio.TaskGroup,
         hint: Callable[[str], str] = str,
+        faults: Path | None = None,
     ) -> None:
         """Create the shared state.
 
         `tasks` is for work that outlives a page's request; a task that fails ends the console.
         `hint` rewrites the `pybernetes` commands in a message so that they select this cluster; the
-        default leaves the message unchanged.
+        default leaves the message unchanged. `faults` is the directory of the node faults.
         """
         self.rest = clients.rest
         self.server = clients.access.url
@@ -53,7 +55,7 @@ class Cluster:
         self.clock = SystemClock()
         self.connection = ConnectionState(self.rest, hint)
         self.mirrors = Mirrors(self.rest, self.connection, tasks)
-        sources = Sources(clients, components, self.connection, self.kinds, self.clock)
+        sources = Sources(clients, components, self.connection, self.kinds, self.clock, faults)
         self.live = Live(sources, tasks)
         self._kinds: dict[str, Kind] = {}
         self._discovered_s = 0.0

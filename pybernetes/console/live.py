@@ -14,6 +14,7 @@ import gc
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -34,7 +35,7 @@ from .connection import ConnectionState
 from .core.kinds import Kind
 from .core.model import Model
 from .feeds import Feed
-from .live_findings import Diagnoses, LogTails, follow_reports, follow_secrets
+from .live_findings import Diagnoses, LogTails, follow_faults, follow_reports, follow_secrets
 
 LINGER_S: Final = 60.0
 RECHECK_S: Final = 65.0
@@ -58,6 +59,8 @@ class Sources:
     discover: Callable[[], Awaitable[Mapping[str, Kind]]]
     """Returns the kinds that the API server serves."""
     clock: Clock
+    faults: Path | None = None
+    """The directory of the node faults, if the cluster runs on this machine."""
 
 
 class Watcher:
@@ -86,9 +89,11 @@ class Watcher:
                     self._add_feed(kind, tasks)
                 tasks.create_task(self._recheck_after_outages(self._sources.connection))
                 tasks.create_task(self._follow_secrets_once_settled())
+                snapshot = self.model.snapshot
+                if faults := self._sources.faults:
+                    tasks.create_task(follow_faults(snapshot, self.changes, faults))
                 if components:
                     # Poll the proxy's listeners and the controllers' errors into the model.
-                    snapshot = self.model.snapshot
                     tasks.create_task(follow_reports(snapshot, self.changes, access, components))
                 while True:
                     version = self._recheck_wanted.version

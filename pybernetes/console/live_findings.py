@@ -1,8 +1,8 @@
 """Runs the diagnosis of `pybernetes why` continuously for the web console, at a bounded cost.
 
 `Diagnoses` caches the findings for all pages. The rest of this module fetches what no informer
-delivers: the reports of the proxy and the controllers, the Secrets of Ingresses, and the logs of
-failing containers.
+delivers: the reports of the proxy and the controllers, the node faults, the Secrets of Ingresses,
+and the logs of failing containers.
 
 A `Finding` is one diagnosed problem. The `Snapshot` holds the cluster state that is diagnosed.
 `Changes` has a version that grows with each `notify`, which tells the open pages to refresh.
@@ -13,6 +13,7 @@ import time
 from collections.abc import Sequence
 from datetime import timedelta
 from math import inf
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
@@ -33,6 +34,7 @@ TICK_S: Final = 5.0
 """The shortest interval of periodic refreshes, which notice when a grace period has ended."""
 REPORTS_TICK_S: Final = 15.0
 """How often the components' reports are polled; each poll connects to every component."""
+FAULTS_TICK_S: Final = 1.0
 TICK_MAX_S: Final = 60.0
 IDLE_CPU_SHARE: Final = 0.003
 """The maximum share of a core for periodic refreshes; ticks slow down on large clusters."""
@@ -112,6 +114,16 @@ async def follow_reports(
             snapshot.sync_errors = reports.sync_errors
             changes.notify()
         await asyncio.sleep(max(REPORTS_TICK_S, _refresh_interval_s(time.thread_time() - start_s)))
+
+
+async def follow_faults(snapshot: Snapshot, changes: Changes, directory: Path) -> None:
+    """Poll the record of the node faults, which no object shows until a node is NotReady."""
+    while True:
+        before = snapshot.faults
+        evidence.read_faults(snapshot, directory)
+        if snapshot.faults != before:
+            changes.notify()
+        await asyncio.sleep(FAULTS_TICK_S)
 
 
 async def follow_secrets(snapshot: Snapshot, changes: Changes, client: ObjectsClient) -> None:

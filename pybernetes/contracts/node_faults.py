@@ -53,6 +53,12 @@ class Fault:
         state = _STATES[self.kind]
         return f"{state} from {format_names(self.peers)}" if self.peers else state
 
+    @property
+    def heal_command(self) -> str:
+        """The command that ends this fault. If it has many nodes, that ends all faults."""
+        names = sorted(self.nodes) if len(self.nodes) <= NAMES_SHOWN_MAX else []
+        return " ".join(["pybernetes node heal", *names])
+
     def cuts(self, side: str, other_side: str) -> bool:
         """Return whether this fault keeps packets from passing between two sides."""
         has_side = side in self.nodes

@@ -6,6 +6,7 @@ All reads use the caller's credentials. An unreadable source is returned as a `G
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
+from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 import grpc
@@ -14,6 +15,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.calls import api_error
 from pybernetes.client.kubeconfig import Access
 from pybernetes.client.rest import Rest, path_of
+from pybernetes.component import fault_directory
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.formats.terminal import strip_escapes
@@ -109,6 +111,15 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
 def _format_line(line: str, count: int) -> str:
     truncated = line if len(line) <= LOG_LINE_CHARS_MAX else f"{line[:LOG_LINE_CHARS_MAX]}..."
     return truncated if count == 1 else f"{truncated} [{count} times]"
+
+
+def read_faults(snapshot: Snapshot, directory: Path | None) -> list[Gap]:
+    """Add the active node faults to a snapshot. Return a gap if their record is unreadable."""
+    try:
+        snapshot.faults = fault_directory.read(directory)
+    except (OSError, ValueError) as error:
+        return [Gap("node faults", str(error))]
+    return []
 
 
 async def read_reports(

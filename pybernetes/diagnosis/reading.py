@@ -29,10 +29,10 @@ from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.policy.model import GATEWAY
 from pybernetes.tasks import TaskGroup
 
-from .core import dns, gateway_objects, ingress_problems
+from .core import dns, gateway_objects, ingress_problems, volume_nodes
 from .core.findings import Ref, resource_name
 from .core.node_fit import lacks_resources
-from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
+from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot, claims_of
 from .evidence import FORBIDDEN, Gap
 from .secrets import read_secrets
 
@@ -129,6 +129,22 @@ class Reader:
         if any(pvc.status.phase != "Bound" for pvc in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
         await run_concurrently(work)
+        await self._read_volumes_of_unscheduled_pods()
+
+    async def _read_volumes_of_unscheduled_pods(self) -> None:
+        """Read the PVs of the unscheduled pods, and all nodes if a PV is tied to some."""
+        snapshot = self.snapshot
+        pods = snapshot.pods_on(_UNSCHEDULED)
+        pvcs = (
+            snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+            for pod in pods
+            for name in claims_of(pod)
+        )
+        volume_names = {pvc.spec.volume_name for pvc in pvcs if pvc and pvc.spec.volume_name}
+        await self._get_by_name(PersistentVolume, volume_names)
+        has_tied_volume = any(any(volume_nodes.bound_volumes(snapshot, pod)) for pod in pods)
+        if has_tied_volume and not snapshot.has_read(Node):
+            await self._list(Node)
 
     def _relevant_node_names(self) -> set[str]:
         """Return the node names, which can be _UNSCHEDULED, of the pods that may have a problem."""

@@ -15,6 +15,7 @@ A *gap* is something that could not be read.
 import textwrap
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
@@ -57,10 +58,12 @@ async def of_cluster(
     namespace: str = "",
     *,
     can_resize_nodes: bool = True,
+    faults: Path | None = None,
 ) -> Report:
     """Diagnose one namespace, or all that the caller may read. Raises ApiError.
 
-    Without `can_resize_nodes`, no finding advises `pybernetes up` to enlarge or add nodes.
+    Without `can_resize_nodes`, no finding advises `pybernetes up` to enlarge or add nodes. `faults`
+    is the directory of the node faults, if the cluster runs on this machine.
     """
     reader = Reader(connection.client)
     access = connection.access
@@ -75,6 +78,7 @@ async def of_cluster(
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
+    gaps += evidence.read_faults(snapshot, faults)
     snapshot.webhook_failures = await read_webhook_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
     results = await lookups.diagnose(
@@ -85,11 +89,19 @@ async def of_cluster(
 
 
 async def of_object(
-    connection: Connection, addresses: Addresses, resource: Resource, name: str, namespace: str
+    connection: Connection,
+    addresses: Addresses,
+    resource: Resource,
+    name: str,
+    namespace: str,
+    *,
+    faults: Path | None = None,
 ) -> Report:
     """Diagnose one object of any kind. Raises ApiError, also if the caller cannot get it."""
     tree = await get_object(connection.client, resource, name, namespace)
-    return await of_objects(connection, addresses, {Ref.to(resource, namespace, name): tree})
+    return await of_objects(
+        connection, addresses, {Ref.to(resource, namespace, name): tree}, faults=faults
+    )
 
 
 async def of_objects(
@@ -98,6 +110,7 @@ async def of_objects(
     objects: Mapping[Ref, Json],
     *,
     can_resize_nodes: bool = True,
+    faults: Path | None = None,
 ) -> Report:
     """Diagnose objects of one namespace, or cluster-scoped ones. Raises ApiError."""
     reader = Reader(connection.client)
@@ -111,7 +124,7 @@ async def of_objects(
     one_per_namespace = {ref.namespace or ref: ref for ref in objects}
     for ref in one_per_namespace.values():
         await reader.read_around(ref)
-    gaps = reader.gaps()
+    gaps = reader.gaps() + evidence.read_faults(snapshot, faults)
     # There is at most one namespace, and `max` prefers it to the "" of cluster-scoped objects.
     namespace = max(ref.name if ref.resource == "namespaces" else ref.namespace for ref in objects)
     if namespace:

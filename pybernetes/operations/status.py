@@ -11,8 +11,10 @@ from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import code_version
+from pybernetes.component import code_version, fault_directory
 from pybernetes.contracts.ingress_ports import URLS_FILE
+from pybernetes.contracts.node_faults import Kind, NodeFaults
+from pybernetes.contracts.node_faults import format as format_record
 
 RESPONSE_TIMEOUT_S = 5.0
 
@@ -25,6 +27,7 @@ PROBLEMS = {
     " on the new code; pods keep running.",
 }
 """Messages by the state of the supervisor. The healthy state is `running`."""
+_STATE_BY_FAULT = {Kind.STOP: "powered-off", Kind.PAUSE: "paused", Kind.ISOLATE: "isolated"}
 
 
 def observe(spec: ClusterSpec) -> Status | None:
@@ -76,6 +79,36 @@ def format_status(status: Status) -> str:
     if supervisor["state"] in PROBLEMS:
         lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
     return "\n".join(lines)
+
+
+def describe_faults(spec: ClusterSpec) -> list[str]:
+    """Return a line for each active node fault, with the command that ends it."""
+    try:
+        faults = fault_directory.read(spec.faults)
+    except (OSError, ValueError) as error:
+        return [f"Cannot read the node faults: {error}"]
+    return [
+        f"Fault: {fault.describe()} since {fault.since}. To end it: {fault.heal_command}"
+        for fault in faults.faults
+    ]
+
+
+def with_faults(spec: ClusterSpec, status: Status) -> Status:
+    """Add the node faults to a status, and show them as the state of the nodes' agents.
+
+    To the supervisor, the waiting agent of a stopped node is ready.
+    """
+    try:
+        faults = fault_directory.read(spec.faults)
+    except (OSError, ValueError):  # `describe_faults` reports that
+        faults = NodeFaults()
+    states = {}
+    for number in spec.node_numbers:
+        if node_faults := faults.of(spec.node_name(number)):
+            states[f"node-{number}"] = _STATE_BY_FAULT[node_faults[-1].kind]
+    rows = [row | {"state": states.get(row["name"], row["state"])} for row in status["processes"]]
+    entries = json.loads(format_record(faults))["faults"]
+    return status | {"processes": rows, "faults": entries}
 
 
 def format_grpc(access: Mapping[str, str]) -> str:

@@ -30,6 +30,7 @@ from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.trust import TlsFiles
 from pybernetes.diagnosis import evidence, lookup, report
+from pybernetes.diagnosis.core import node_faults
 from pybernetes.diagnosis.core.findings import (
     ERROR,
     Finding,
@@ -43,6 +44,7 @@ from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.operations import status
 from pybernetes.operations.doctor import findings as host_findings
 from pybernetes.operations.doctor import pasting
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
@@ -86,10 +88,10 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
                     to_namespace=arguments.to_namespace,
                     port=arguments.port,
                 )
-                return await explain(connection.client, spec, query)
+                return _after_faults(spec, await explain(connection.client, spec, query))
             reporter = _Reporter(connection, spec, namespace, name, arguments)
             if arguments.node:
-                return await reporter.report_pod_on_node(arguments.node)
+                return _after_faults(spec, await reporter.report_pod_on_node(arguments.node))
             if name:
                 return await reporter.report_objects(kind)
             return await reporter.report_cluster()
@@ -97,6 +99,14 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
             raise ClusterError(
                 printable(await _explain_unreachable(connection, spec, error))
             ) from error
+
+
+def _after_faults(spec: ClusterSpec | None, output: str) -> str:
+    """Put the active node faults before an output that has no findings."""
+    if spec is None:
+        return output
+    lines = [hints.for_cluster(line, spec.data_dir) for line in status.describe_faults(spec)]
+    return "\n".join([*lines, output])
 
 
 async def _explain_unreachable(
@@ -181,6 +191,7 @@ class _Reporter:
         self._connection = connection
         self._spec = spec
         self._addresses = addresses_of(spec)
+        self._faults = spec.faults if spec else None
         self._namespace = namespace
         self._name = name
         self._arguments = arguments
@@ -194,6 +205,7 @@ class _Reporter:
             self._addresses,
             self._namespace,
             can_resize_nodes=self._can_resize_nodes,
+            faults=self._faults,
         )
         if self._namespace:
             return await self._format_output(diagnosis, f"namespace {self._namespace}")
@@ -204,7 +216,11 @@ class _Reporter:
         try:
             objects, gaps = await self._find_objects(kind)
             diagnosis = await report.of_objects(
-                self._connection, self._addresses, objects, can_resize_nodes=self._can_resize_nodes
+                self._connection,
+                self._addresses,
+                objects,
+                can_resize_nodes=self._can_resize_nodes,
+                faults=self._faults,
             )
         except errors.ApiError as error:
             if kind in ("", "pods"):  # the scheduler's explanation works without the API server
@@ -307,13 +323,16 @@ class _Reporter:
                     scheduler_reply, always_print_fields_with_no_presence=True
                 )
             return orjson.dumps(tree).decode()
-        paragraphs = []
+        # Node faults come first, even before the scheduler's explanation.
+        faults = [finding for finding in diagnosis.findings if _is_node_fault(finding)]
+        others = [finding for finding in diagnosis.findings if not _is_node_fault(finding)]
+        paragraphs = list(report.blocks(Report(faults, [])))
         if scheduler_reply is not None:
             lines = scheduling.lines(f"{self._namespace}/{self._name}", scheduler_reply)
             paragraphs.append("\n".join(map(printable, lines)))
         if subject and not diagnosis.findings:
             paragraphs.append(report.no_findings(diagnosis, subject))
-        paragraphs += report.blocks(diagnosis)
+        paragraphs += report.blocks(diagnosis._replace(findings=others))
         if notes:
             paragraphs.append("\n".join(printable(f"Note: {note}") for note in notes))
         return "\n\n".join(paragraphs)
@@ -331,12 +350,17 @@ class _Reporter:
                 findings = host_findings.of_host(spec) + hinted
             add_cluster_flag = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
             findings = reword_findings(findings, add_cluster_flag)
+        findings = sorted(findings, key=lambda finding: not _is_node_fault(finding))
         return [replace(finding, steps=self._pastable_steps(finding.steps)) for finding in findings]
 
     def _pastable_steps(self, steps: Sequence[str]) -> tuple[str, ...]:
         """Return the steps with commands that work when pasted into the user's shell."""
         kubectl = _kubectl_command(self._arguments, self._spec)
         return tuple(pasting.with_program(pasting.with_kubectl(step, kubectl)) for step in steps)
+
+
+def _is_node_fault(finding: Finding) -> bool:
+    return finding.reason == node_faults.REASON
 
 
 def _kubectl_command(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[str]:

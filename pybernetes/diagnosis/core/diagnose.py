@@ -41,6 +41,7 @@ from . import (
     jobs,
     managers,
     network_policies,
+    node_faults,
     nodes,
     other,
     paths,
@@ -93,10 +94,10 @@ class _LocatedCause(NamedTuple):
 def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[Finding]:
     """Return one finding for each root cause, worst first.
 
-    With a namespace, a node is reported only if that namespace has pods on it.
+    With a namespace, a node is reported only if that namespace has pods on it, or it has a fault.
     """
     inquiry = Inquiry(snapshot, now, wants_details=False)
-    causes: list[Cause] = []
+    causes = list(node_faults.check_all(inquiry))
     for obj in _candidates(snapshot, namespace):
         causes += _examine(inquiry, obj)
     for cause in other.check_sync_errors(inquiry):
@@ -178,17 +179,29 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
 
 
 def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> list[Finding]:
-    """Explain objects of any kinds. A cause that several share is shown with its longest chain."""
+    """Explain objects of any kinds. A cause that several share is shown with its longest chain.
+
+    All node faults are included, because an object also suffers from those of the pods it calls.
+    """
     findings: list[Finding] = []
     for ref, obj in objects.items():
         if snapshot.find(ref):
             findings += explain(snapshot, ref, now)
         else:
             findings += explain_other(snapshot, ref, obj, now)
+    findings += _other_node_faults(snapshot, now, findings)
     longest_by_cause = {}  # a longer chain comes later, and replaces a shorter one
     for finding in sorted(findings, key=lambda finding: len(finding.chain)):
         longest_by_cause[finding.reason, finding.summary, finding.chain[-1]] = finding
     return sorted(longest_by_cause.values(), key=_rank)
+
+
+def _other_node_faults(snapshot: Snapshot, now: datetime, findings: list[Finding]) -> list[Finding]:
+    """Return the node faults that none of the findings names."""
+    inquiry = Inquiry(snapshot, now, wants_details=True)
+    named = {finding.summary for finding in findings}
+    causes = (cause for cause in node_faults.check_all(inquiry) if cause.summary not in named)
+    return _merge_into_findings(inquiry, map(_LocatedCause, causes))
 
 
 def examined_resources(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> set[str]:
@@ -348,7 +361,7 @@ def _finding_for(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
 
 
 def _rank(finding: Finding) -> tuple[Any, ...]:
-    """Sort errors first; then nodes, routes and Services; then by number of affected objects."""
+    """Sort node faults and errors first; then nodes, routes and Services; then by their reach."""
     kind_order = ("Node", "Gateway", "Ingress", "HTTPRoute", "GRPCRoute", "Service")
     kind = finding.chain[0].kind
     severity_rank = 0 if finding.severity == ERROR else 1
@@ -356,6 +369,7 @@ def _rank(finding: Finding) -> tuple[Any, ...]:
     kind_rank = kind_order.index(kind) if kind in kind_order else len(kind_order)
     affected_count = finding.count + len(finding.also_affects)
     return (
+        finding.reason != node_faults.REASON,
         severity_rank,
         is_only_waiting,
         kind_rank,

@@ -10,11 +10,12 @@ cluster. `steps.kubectl` pairs a piece of advice with a command for the user to 
 from collections.abc import Iterator
 from typing import Final
 
-from pybernetes.api.core_v1 import Node
+from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import SCALE_DOWN_STATUS
 from pybernetes.machinery.conditions import is_ready
+from pybernetes.rules.node_selectors import pod_selects
 
-from . import steps
+from . import node_faults, steps
 from .findings import WARNING, Ref
 from .inquiry import (
     CONTROLLER_GRACE,
@@ -37,6 +38,9 @@ _PRESSURES: Final = {
 
 def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
     """Yield a node's faults. A cordoned node is healthy."""
+    if cause := node_faults.check(inquiry, node.metadata.name):
+        yield cause
+        return
     if not is_ready(node):
         yield _not_ready_cause(inquiry, node)
         return
@@ -71,9 +75,11 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
 
 
 def check_ready(inquiry: Inquiry, name: str) -> Cause | None:
-    """Return why a node is not ready; None if it is, or if that is unknown."""
+    """Return a node's fault, or else why it is not ready; None if it is, or if that is unknown."""
 
     def examine() -> Cause | None:
+        if cause := node_faults.check(inquiry, name):
+            return cause
         node = inquiry.snapshot.get(Node, "", name)
         return None if node is None or is_ready(node) else _not_ready_cause(inquiry, node)
 
@@ -91,6 +97,19 @@ def check_any_ready(inquiry: Inquiry) -> Cause | None:
         return check_ready(inquiry, min(node.metadata.name for node in nodes))
 
     return inquiry.cached("no node ready", examine)
+
+
+def check_candidates(inquiry: Inquiry, pod: Pod) -> Cause | None:
+    """Return the cause for the first node that a pod selects, but that is not ready."""
+
+    def list_unready() -> list[Node]:
+        unready = [node for node in inquiry.snapshot.list(Node) if not is_ready(node)]
+        return sorted(unready, key=lambda node: node.metadata.name)
+
+    for node in inquiry.cached("unready nodes", list_unready):
+        if pod_selects(pod.spec, node.metadata.name, node.metadata.labels):
+            return check_ready(inquiry, node.metadata.name)
+    return None
 
 
 def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:

@@ -27,7 +27,17 @@ from pybernetes.api.core_v1 import Node, Pod, PodCondition
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 from pybernetes.machinery.conditions import is_ready
 
-from . import changes, containers, node_fit, nodes, probes, start_errors, steps, storage
+from . import (
+    changes,
+    containers,
+    node_fit,
+    nodes,
+    probes,
+    start_errors,
+    steps,
+    storage,
+    volume_nodes,
+)
 from .findings import WARNING, LogRequest, Ref
 from .inquiry import (
     APPLY_GRACE,
@@ -83,7 +93,7 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
         blocks_rollout = _blocks_rollout(inquiry, pod)
         for cause in _check_unfinished(inquiry, pod):
-            if blocks_rollout and cause.reason != WAITING:
+            if blocks_rollout and cause.reason != WAITING and cause.root.kind != "Node":
                 note = "The StatefulSet has a newer template, but waits for this pod to be ready."
                 next_steps = changes.delete(Ref.of(pod), "Delete the pod to apply that template")
                 yield cause._replace(evidence=[*cause.evidence, note], next_steps=next_steps)
@@ -195,6 +205,8 @@ def _explain_unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
             next_steps=next_steps,
             report_after=report_after,
         )
+    if volume_cause := volume_nodes.check(inquiry, pod):
+        return volume_cause
     if node_cause := nodes.check_any_ready(inquiry):
         return node_cause.affecting(ref)
     return _explain_unschedulable(inquiry, pod, scheduled)
@@ -217,6 +229,10 @@ def _explain_unschedulable(inquiry: Inquiry, pod: Pod, scheduled: PodCondition) 
         next_steps = next_steps or steps.kubectl_get(
             "Check its claims", ref.namespace, "resourceclaims"
         )
+    # A node that is not ready has a taint, which the pod should not tolerate.
+    if "taint" in reasons and (node_cause := nodes.check_candidates(inquiry, pod)):
+        details = [*details, node_cause.summary]
+        next_steps = node_cause.next_steps + next_steps
     next_steps = next_steps or _scheduling_step(inquiry, pod, reasons)
     autoscaler_refusals = [
         message_of(event) for event in inquiry.warning_events(pod, NOT_TRIGGERED)[:1]

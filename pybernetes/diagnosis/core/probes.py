@@ -47,6 +47,10 @@ SLACK_S: Final = 2
 """Tolerance for second-resolution timestamps and status update latency."""
 SIGNALLED_EXIT_CODES: Final = (137, 143)
 """The exit codes of a process that SIGKILL or SIGTERM has ended."""
+EVENT_BURST: Final = 25
+"""How many events a kubelet records about a pod before it limits their rate."""
+_REBOOT_REASONS: Final = ("Unknown", "ContainerStatusUnknown")
+"""The reasons of a run that has ended while its node was down."""
 _DEFAULT_PERIOD_S: Final = 10
 _DEFAULT_FAILURE_THRESHOLD: Final = 3
 
@@ -133,9 +137,11 @@ def check_killed(
     """Return the cause if a terminated container was killed for failing a probe.
 
     That is assumed if the probe has failed often enough, the run lasted long enough to reach the
-    failure threshold, and either a failure falls into the run or the run looks like a repeated
-    kill.
+    failure threshold, and either the probe failed shortly before the run's end or the run looks
+    like a repeated kill.
     """
+    if _has_ended_with_reboot(run, termination):
+        return None
     container = run.container
     killing_probes = {"Liveness": container.liveness_probe, "Startup": container.startup_probe}
     for kind, probe in killing_probes.items():
@@ -143,12 +149,19 @@ def check_killed(
             continue
         if (event := _failure_event(inquiry, run, kind)) is None:
             continue
-        termination_grace = seconds(run.pod.spec.termination_grace_period_seconds or 0)
+        termination_grace = seconds(
+            probe.termination_grace_period_seconds
+            or run.pod.spec.termination_grace_period_seconds
+            or 0
+        )
         finished = clamp_time(termination.finished_at)
         if last_seen(event) + EVENT_LIFETIME + termination_grace < finished:
             continue  # the event is too old to explain this run
-        # Events are rate-limited, so those of a later run may be missing.
         is_in_run = last_seen(event) >= clamp_time(termination.started_at)
+        is_at_end = last_seen(event) + termination_grace + seconds(SLACK_S) >= finished
+        # Events are rate-limited, so the last ones of a run, or all of a later run, may be missing.
+        may_lack_events = event_count(event) >= EVENT_BURST
+        fits_failure = is_in_run and (is_at_end or may_lack_events)
         # A killed process dies of the signal, or handles SIGTERM and exits with 0.
         looks_killed_again = (
             termination.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
@@ -156,9 +169,21 @@ def check_killed(
         duration_s = run_duration(termination).total_seconds()
         is_long_enough = duration_s >= _time_to_failure_threshold_s(probe)
         has_enough_failures = event_count(event) >= _failure_threshold(probe)
-        if is_long_enough and has_enough_failures and (is_in_run or looks_killed_again):
+        if is_long_enough and has_enough_failures and (fits_failure or looks_killed_again):
             return _probe_cause(inquiry, run, kind, probe, event)
     return None
+
+
+def _has_ended_with_reboot(run: ContainerRun, termination: ContainerStateTerminated) -> bool:
+    """Return whether a run has ended with its node, so that the pod got a new sandbox."""
+    sandbox = find_condition(run.pod, "PodReadyToStartContainers")
+    has_newer_sandbox = (
+        sandbox is not None
+        and sandbox.status == "True"
+        and last_transition(sandbox) > clamp_time(termination.started_at)
+        and last_transition(sandbox) >= clamp_time(termination.finished_at)
+    )
+    return has_newer_sandbox or termination.reason in _REBOOT_REASONS
 
 
 def run_duration(termination: ContainerStateTerminated) -> timedelta:

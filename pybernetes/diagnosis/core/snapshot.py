@@ -31,6 +31,7 @@ from pybernetes.api.core_v1 import (
 from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.contracts.node_faults import NodeFaults
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import volumes
@@ -162,6 +163,8 @@ class Snapshot:
     def __init__(self) -> None:
         self.can_resize_nodes = True
         """Whether the rules may advise `pybernetes up` to enlarge or add nodes."""
+        self.faults = NodeFaults()
+        """The active faults of `pybernetes node`, if the cluster runs on this machine."""
         self.listeners: Mapping[str, Sequence[ListenerReport]] = {}
         """The proxy's listeners by their Service's `namespace/name`, if the proxy was asked."""
         self.sync_errors: Sequence[SyncError] = ()
