@@ -16,7 +16,7 @@ work, and cause no work elsewhere, so they do not delay settling.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import field
 from typing import Any
@@ -77,6 +77,8 @@ class Components:
     def __init__(
         self, apiserver: grpc.aio.Channel, channels: Mapping[str, grpc.aio.Channel]
     ) -> None:
+        self.absent: Callable[[], Collection[str]] = tuple
+        """Returns the components that are not waited for, because they cannot work at present."""
         self._client = ObjectsClient(apiserver, field_manager="settle")
         self._stubs: dict[str, Any] = {
             name: pb_grpc.ProgressStub(channel) for name, channel in channels.items()
@@ -105,12 +107,14 @@ class Components:
 
     async def _run_round(self, deadline_s: float, ignore_blocked: bool) -> Round:
         revision = int(await self._client.request_progress())
+        absent = self.absent()
         async with TaskGroup() as tasks:
             waits = {
                 name: tasks.create_task(
                     _wait_until_idle(stub, revision, deadline_s, ignore_blocked)
                 )
                 for name, stub in self._stubs.items()
+                if name not in absent
             }
         replies = {name: wait_task.result() for name, wait_task in waits.items()}
         return Round(

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pybernetes.testbed.core.report import Report as Report
     from pybernetes.testbed.snapshot import Snapshot as Snapshot
 
+    from .async_pyb import AsyncPyb as AsyncPyb
     from .clock import AsyncClock as AsyncClock
     from .clock import Clock as Clock
     from .clusters import Clusters as Clusters
@@ -24,25 +25,32 @@ if TYPE_CHECKING:
     from .faults import Faults as Faults
     from .faults import Requests as Requests
     from .namespace import CommandError as CommandError
+    from .nodes import AsyncNodeFault as AsyncNodeFault
+    from .nodes import AsyncNodes as AsyncNodes
+    from .nodes import NodeFault as NodeFault
+    from .nodes import Nodes as Nodes
     from .operators import AsyncOperator as AsyncOperator
     from .operators import Operator as Operator
     from .pods import AsyncPods as AsyncPods
     from .pods import Pods as Pods
-    from .pyb import AsyncPyb as AsyncPyb
     from .pyb import Cluster as Cluster
     from .pyb import Pyb as Pyb
 
 _MODULES = {
     "AsyncClock": "clock",
     "ActiveFault": "faults",
+    "AsyncNodeFault": "nodes",
+    "AsyncNodes": "nodes",
     "AsyncOperator": "operators",
     "AsyncPods": "pods",
-    "AsyncPyb": "pyb",
+    "AsyncPyb": "async_pyb",
     "Clock": "clock",
     "Cluster": "pyb",
     "Clusters": "clusters",
     "CommandError": "namespace",
     "Faults": "faults",
+    "NodeFault": "nodes",
+    "Nodes": "nodes",
     "Operator": "operators",
     "Pods": "pods",
     "Pyb": "pyb",

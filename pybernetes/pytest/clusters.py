@@ -7,7 +7,7 @@ separate processes are started with the `pybernetes` command, which `faults.run`
 
 import asyncio
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
@@ -314,6 +314,12 @@ class Clusters:
             return self._add(kubeconfig, self._directory, container=container.of(home).name)
         spec = load(home) if (home / "cluster.json").exists() else None
         return self._add(kubeconfig, self._directory, spec=spec)
+
+    def claim_node_faults(self) -> Iterator[Callable[[], None]]:
+        """For the plugin: yield the teardowns of the node faults since the last call."""
+        for cluster in self._clusters:
+            if cluster.used_nodes and (tear_down := cluster.used_nodes.claim()):
+                yield tear_down
 
     def close(self) -> None:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""

@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component import fault_directory
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import status
@@ -15,7 +17,7 @@ from .waiting import events_of
 
 if TYPE_CHECKING:
     from .namespace import Namespace
-    from .pyb import Pyb
+    from .pyb import Cluster, Pyb
 
 EVENTS = "events.txt"
 OMITTED = frozenset({"events", "podmetrics"})
@@ -27,7 +29,7 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     `pyb` is the test's fixture. `error_text` is the failure's own message: operator reports and
     events that it already contains are not repeated.
     """
-    reports = []
+    reports = _node_faults(pyb.cluster)
     outputs = {}
     for number, started in enumerate(pyb.cluster.operators, 1):
         report = started.operator.report() if started.operator.pid else ""
@@ -41,7 +43,7 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():
             (directory / name).write_text(text)
-    except (ApiError, ClusterError, OSError) as error:
+    except (ApiError, ClusterError, OSError, ValueError) as error:
         problem = f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
         return "\n".join((*reports, problem))
     lines = list(reports)
@@ -53,6 +55,15 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
         if pyb.cluster.spec.is_loopback_only:
             lines.append("Pods run nothing here; real ones need `pybernetes up --in-docker`.")
     return "\n".join(lines)
+
+
+def _node_faults(cluster: "Cluster") -> list[str]:
+    """Return a line for each active node fault, and for those that the test has healed."""
+    spec = cluster.spec
+    if spec is None:
+        return []
+    active = [hints.for_cluster(line, spec.data_dir) for line in status.describe_faults(spec)]
+    return active + (cluster.used_nodes.describe_healed() if cluster.used_nodes else [])
 
 
 def _exits(spec: ClusterSpec | None) -> list[str]:
@@ -80,7 +91,12 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
         EVENTS: await events_of(client, namespace.name),
         "objects.yaml": yaml.safe_dump_all(objects, sort_keys=False),
     }
-    for pod, container in _containers(objects):
+    spec = namespace.cluster.spec
+    faults = fault_directory.read(spec.faults if spec else None)
+    for node, pod, container in _containers(objects):
+        if faults.is_down(node):  # the request would wait for its timeout
+            files[f"{pod}.{container}.log"] = f"Not read, because {node} is down.\n"
+            continue
         try:
             files[f"{pod}.{container}.log"] = await namespace.logs(pod, container=container)
         except ApiError as error:
@@ -88,9 +104,9 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
     return files
 
 
-def _containers(objects: list[Json]) -> Iterator[tuple[str, str]]:
-    """Yield the pod's and the container's name for each container of a scheduled pod."""
+def _containers(objects: list[Json]) -> Iterator[tuple[str, str, str]]:
+    """Yield the names of the node, pod and container, for each container of a scheduled pod."""
     for obj in objects:
         if obj["kind"] == "Pod" and obj["spec"].get("nodeName"):
             for container in (*obj["spec"].get("initContainers", ()), *obj["spec"]["containers"]):
-                yield obj["metadata"]["name"], container["name"]
+                yield obj["spec"]["nodeName"], obj["metadata"]["name"], container["name"]

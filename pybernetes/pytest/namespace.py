@@ -255,10 +255,13 @@ class Namespace(Generic[C]):
 
         connection = (await self.cluster.access()).connection
         addresses = addresses_of(self.cluster.spec)
+        faults = self.cluster.spec.faults if self.cluster.spec else None
         try:
-            diagnosis = await report.of_object(connection, addresses, resource, name, self.name)
+            diagnosis = await report.of_object(
+                connection, addresses, resource, name, self.name, faults=faults
+            )
         except errors.NotFound:  # its creator, such as an operator, may be failing
-            diagnosis = await report.of_cluster(connection, addresses, self.name)
+            diagnosis = await report.of_cluster(connection, addresses, self.name, faults=faults)
         return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
 
     async def settle(self, timeout_s: float | str = SETTLE_S) -> None:

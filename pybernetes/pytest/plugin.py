@@ -38,6 +38,8 @@ _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictiona
 """The kubeconfigs of the clusters that stay up."""
 _summaries: WeakKeyDictionary[pytest.Config, Summary] = WeakKeyDictionary()
 """What to print after the last test, in a session that has used a cluster."""
+_factories: WeakKeyDictionary[pytest.Config, Clusters] = WeakKeyDictionary()
+"""The value of `pyb_factory`, while it exists."""
 _versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The Kubernetes versions of --pyb-kubernetes-version."""
 
@@ -182,7 +184,9 @@ def pyb_factory(
         strict=pytestconfig.getoption("--pyb-strict"),
         summary=_summary_of(pytestconfig),
     )
+    _factories[pytestconfig] = clusters
     yield clusters
+    del _factories[pytestconfig]
     clusters.close()
 
 
@@ -323,6 +327,26 @@ def _namespace_prefix(test_name: str) -> str:
     """Turn a test's name into a DNS label: test_scale[3] becomes test-scale-3."""
     words = re.findall("[a-z0-9]+", test_name.lower().removeprefix("test_"))
     return "-".join(("test", *words))[:PREFIX_LENGTH_MAX].rstrip("-")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+    """Let the node faults that a fixture causes last as long as the fixture."""
+    yield
+    _heal_at_teardown(request)
+
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+    """Heal a test's node faults, before any of its fixtures is torn down."""
+    _heal_at_teardown(item)
+    yield
+
+
+def _heal_at_teardown(owner: pytest.FixtureRequest | pytest.Item) -> None:
+    if (factory := _factories.get(owner.config)) is not None:
+        for tear_down in factory.claim_node_faults():
+            owner.addfinalizer(tear_down)
 
 
 @pytest.hookimpl(trylast=True)

@@ -15,7 +15,7 @@ from functools import wraps
 from pathlib import Path
 from secrets import token_hex
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Self, overload
 
 from pybernetes.client.kinds import T
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
@@ -27,25 +27,21 @@ from pybernetes.testbed.operator import settle
 
 from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
+from .async_pyb import AsyncPyb as AsyncPyb
 from .background import Background, run_while_alive
-from .clock import AsyncClock, Clock
+from .clock import Clock
 from .event_reader import EventReader
-from .faults import Faults, Requests
 from .forms import Selector, seconds, with_usage
 from .namespace import SETTLE_S, WAIT_S, Namespace
+from .pyb_base import Method, P, PybBase, R, Until
 from .summary import Summary
 
 if TYPE_CHECKING:
     from pybernetes.client.settle import Components
     from pybernetes.testbed.snapshot import Snapshot
 
-    from .pods import AsyncPods, Pods
-
-P = ParamSpec("P")
-R = TypeVar("R")
-Until = str | Callable[[R], object]
-Method = Callable[Concatenate[Namespace["Cluster"], P], Coroutine[Any, Any, R]]
-
+    from .nodes import Nodes
+    from .pods import Pods
 
 TEST_ERRORS = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
 """Errors that tests cause, shown without internal frames; others keep their full traceback."""
@@ -88,6 +84,8 @@ class Cluster:
         self._components: Components | None = None
         self.operators: list[teardown.StartedOperator] = []
         self.event_reader = EventReader(summary or Summary(), spec, self.access, self._exit_stack)
+        self.used_nodes: Nodes | None = None
+        """The value of `nodes`, once a test has asked for it."""
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -144,6 +142,7 @@ class Cluster:
         """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
 
         The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
+        Killing a node's agent leaves its pods running; `nodes.stop` takes them down too.
         """
         __tracebackhide__ = True
         spec = self._require_process_spec("kill")
@@ -151,7 +150,10 @@ class Cluster:
         process_faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
-        """Freeze a process until `resume` is called, or until the end of a `with` block."""
+        """Freeze a process until `resume` is called, or until the end of a `with` block.
+
+        Pausing a node's agent leaves its pods running; `nodes.pause` freezes them too.
+        """
         __tracebackhide__ = True
         spec = self._require_process_spec("pause")
         process_faults.wait_running(spec, name)
@@ -180,6 +182,15 @@ class Cluster:
         """The time of a dedicated cluster. Raises ValueError for any other."""
         __tracebackhide__ = True
         return Clock(self, self._clock)
+
+    @property
+    def nodes(self) -> "Nodes":
+        """Stops, pauses, isolates and heals nodes with their pods."""
+        from .nodes import Nodes
+
+        if self.used_nodes is None:
+            self.used_nodes = Nodes(self)
+        return self.used_nodes
 
     @property
     def authority(self) -> Path | None:
@@ -224,7 +235,12 @@ class Cluster:
 
     def close(self) -> None:
         """Stop the cluster. Raises ClusterError if it had crashed."""
-        self._background.run(self._close())
+        has_crashed = self._life is not None and self._life.done()
+        try:
+            if self.used_nodes is not None and not has_crashed:
+                self.used_nodes.close(waits=self._end is None)  # only if the cluster stays up
+        finally:
+            self._background.run(self._close())
 
     async def _close(self) -> None:
         has_crashed = self._life is not None and self._life.done()
@@ -267,126 +283,8 @@ def _blocking_method(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]
     return call
 
 
-def _async_method(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], Awaitable[R]]:
-    """Turn a coroutine of `Namespace` into a method of `AsyncPyb`."""
-
-    @wraps(method)
-    async def call(self: "AsyncPyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
-        __tracebackhide__ = True
-        return await self.cluster.arun(method(self._operations, *args, **kwargs))
-
-    return call
-
-
-class _Common:
-    """The properties shared by `Pyb` and `AsyncPyb`."""
-
-    def __init__(self, of: Namespace[Cluster]) -> None:
-        self._operations = of
-
-    @property
-    def cluster(self) -> Cluster:
-        """The cluster that contains the namespace."""
-        return self._operations.cluster
-
-    @property
-    def namespace(self) -> str:
-        """The name of the namespace."""
-        return self._operations.name
-
-    @property
-    def kubeconfig(self) -> Path:
-        """The path of an administrator kubeconfig that defaults to this namespace."""
-        return self._operations.kubeconfig
-
-    @property
-    def faults(self) -> Faults:
-        """Makes the requests and watches of this namespace's operators fail or wait."""
-        return Faults(self._operations)
-
-    @property
-    def requests(self) -> Requests:
-        """The requests that this namespace's operators have made."""
-        return Requests(self._operations)
-
-
-@with_usage  # a call with wrong arguments then shows the method's parameters
-class AsyncPyb(_Common):
-    """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
-
-    @property
-    def clock(self) -> AsyncClock:
-        """The cluster's time, like `Pyb.clock`."""
-        return AsyncClock(self.cluster.clock)
-
-    @property
-    def pods(self) -> "AsyncPods":
-        """Controls fake pods, like `Pyb.pods`."""
-        from .pods import AsyncPods
-
-        return AsyncPods(self._operations)
-
-    @overload
-    async def get(self, kind: type[T], name: str) -> T: ...
-    @overload
-    async def get(self, kind: str, name: str = "") -> Json: ...
-    async def get(self, kind: Any, name: str = "") -> Any:
-        """Return an object, like `Pyb.get`."""
-        __tracebackhide__ = True
-        return await self.cluster.arun(self._operations.get(kind, name))
-
-    @overload
-    async def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
-    @overload
-    async def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
-    async def list(self, kind: Any, selector: Selector = "") -> Any:
-        """Return the objects of a kind, like `Pyb.list`."""
-        __tracebackhide__ = True
-        return await self.cluster.arun(self._operations.list(kind, selector))
-
-    @overload
-    async def wait(
-        self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
-    ) -> T: ...
-    @overload
-    async def wait(
-        self,
-        kind: str,
-        name: Until[Json] = "",
-        until: Until[Json] = "",
-        *,
-        timeout_s: float | str = ...,
-    ) -> Json: ...
-    async def wait(
-        self, kind: Any, name: Any = "", until: Any = "", *, timeout_s: float | str = WAIT_S
-    ) -> Any:
-        """Wait until an object meets a condition and return it, like `Pyb.wait`."""
-        __tracebackhide__ = True
-        return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
-
-    async def snapshot(self, *, volumes: bool = False) -> "Snapshot":
-        """Return a copy of the cluster's objects, like `Pyb.snapshot`."""
-        __tracebackhide__ = True
-        return await self.cluster.arun(self.cluster.snapshot_in(self.namespace, volumes=volumes))
-
-    apply = _async_method(Namespace.apply)
-    patch = _async_method(Namespace.patch)
-    delete = _async_method(Namespace.delete)
-    settle = _async_method(Namespace.settle)
-    logs = _async_method(Namespace.logs)
-    exec = _async_method(Namespace.exec)
-    kubectl = _async_method(Namespace.kubectl)
-    helm = _async_method(Namespace.helm)
-    build = _async_method(images.build)
-    load = _async_method(images.load)
-    operator = _async_method(operators.async_operator)
-    explore = _async_method(explore.explore)
-    address = _async_method(Namespace.address)
-    kubeconfig_of = _async_method(Namespace.kubeconfig_of)
-
-
 @with_usage
-class Pyb(_Common):
+class Pyb(PybBase):
     """One namespace of a cluster, with the operations that a test needs.
 
     As a context manager, it deletes the namespace on exit; the fixture does that itself.
@@ -401,6 +299,11 @@ class Pyb(_Common):
     def clock(self) -> Clock:
         """The time of a dedicated cluster: `pyb.clock.advance("10m")`."""
         return self.cluster.clock
+
+    @property
+    def nodes(self) -> "Nodes":
+        """Makes the cluster's nodes fail: `with pyb.nodes.stop("node-2"):`."""
+        return self.cluster.nodes
 
     @property
     def pods(self) -> "Pods":

@@ -201,6 +201,17 @@ async def test_the_log_of_a_terminated_container_is_read_once(
         assert value["findings"][0]["log"] == ["first"]
 
 
+async def test_the_health_page_names_a_node_fault_first(console: Console, pyb: AsyncPyb) -> None:
+    async with console.page() as page:
+        view = await page.open("health", namespace=pyb.namespace)
+        await view.next_value(lambda data: data["findings"] == [])
+        async with await pyb.nodes.pause("simulated-2"):
+            fault = (await view.next_value(lambda data: data["findings"]))["findings"][0]
+            assert fault["summary"] == "simulated-2 is paused."
+            assert fault["next"].startswith("End the fault: pybernetes node heal --data-dir ")
+        await view.next_value(lambda data: data["findings"] == [])
+
+
 async def test_views_share_one_model_that_stops_when_the_last_closes(cluster: Cluster) -> None:
     async with open_connection(cluster.kubeconfig) as clients, asyncio.TaskGroup() as tasks:
         console_cluster = ConsoleCluster(clients, "admin", {}, tasks)
