@@ -274,6 +274,8 @@ def _locked(spec: ClusterSpec) -> Iterator[None]:
             "this cluster's services do not know node faults yet; run `pybernetes up` first"
         ) from None
     try:
+        if os.fstat(descriptor).st_uid != os.geteuid():  # its services could not read root's record
+            raise ClusterError("this cluster belongs to another user; run the command as that user")
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
     finally:

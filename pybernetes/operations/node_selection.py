@@ -1,7 +1,6 @@
 """Finds the nodes that `pybernetes node` is to act on, by name or by label."""
 
 import http.client
-import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from urllib.parse import urlencode
@@ -9,6 +8,7 @@ from urllib.parse import urlencode
 import orjson
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.trust import client_context
 from pybernetes.contracts.node_faults import format_names
 from pybernetes.rules.node_labels import SIMULATED
 
@@ -57,7 +57,7 @@ def _list_nodes(spec: ClusterSpec, selector: str) -> dict[str, Mapping[str, str]
     if spec.worker:
         own = format_names(local_nodes(spec))
         raise ClusterError(f"a worker cannot look up nodes; name one of its own: {own}")
-    context = ssl.create_default_context(cafile=spec.pki / "ca.crt")
+    context = client_context(ca_file=spec.pki / "ca.crt")
     context.load_cert_chain(spec.pki / "admin.crt", spec.pki / "admin.key")
     connection = http.client.HTTPSConnection(
         spec.api_address, spec.api_port, timeout=API_TIMEOUT_S, context=context
