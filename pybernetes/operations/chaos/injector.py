@@ -173,15 +173,17 @@ class Injector:
         return await self._record_recovery(fault, started_s, lambda: _poll(selection.is_replaced))
 
     async def _fail_nodes(self, client: ObjectsClient, fault: Fault) -> Outcome:
-        started_s = time.monotonic()
+        recovery = nodes.Recovery(client, fault)
         try:
+            await _begin(recovery.note_ready_pods)
+            started_s = time.monotonic()
             await self._hold_node_fault(fault)
         finally:
             self._count_end()
 
         async def recover() -> None:
             await self._wait_until(partial(self._are_agents_ready, fault))
-            await _poll(partial(nodes.are_ready, client, fault.nodes))
+            await _poll(recovery.is_complete)
 
         return await self._record_recovery(fault, started_s, recover)
 

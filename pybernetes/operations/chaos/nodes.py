@@ -1,8 +1,8 @@
-"""The node faults of a chaos run: which nodes they may hit, and how they begin."""
+"""The node faults of a chaos run: which nodes they may hit, how they begin, and the recovery."""
 
 from collections.abc import Iterable, Sequence
 
-from pybernetes.api.core_v1 import Node
+from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
@@ -55,7 +55,55 @@ def cause(spec: ClusterSpec, fault: Fault) -> None:
     node_faults.inject(spec, _KINDS[fault.kind], fault.nodes, peers=fault.peers)
 
 
-async def are_ready(client: ObjectsClient, names: Sequence[str]) -> bool:
-    """Return whether none of these nodes is NotReady. The node autoscaler may have deleted one."""
-    nodes = await client.list(Node)
-    return all(is_ready(node) for node in nodes.items if node.metadata.name in names)
+class Recovery:
+    """Notices when the nodes of a fault, and the pods that were Ready there, work again.
+
+    The methods raise ApiError.
+    """
+
+    def __init__(self, client: ObjectsClient, fault: Fault) -> None:
+        self._client = client
+        self._fault = fault
+        self._awaited: list[Pod] = []
+        """The pods that have not recovered yet, as they were before the fault."""
+
+    async def note_ready_pods(self) -> None:
+        """Remember the pods to wait for. Call this before the fault."""
+        pods = (await self._client.list(Pod)).items
+        on_nodes = (pod for pod in pods if pod.spec.node_name in self._fault.nodes)
+        self._awaited = [pod for pod in on_nodes if is_ready(pod)]
+
+    async def is_complete(self) -> bool:
+        """Return whether everything has recovered. A node that was deleted does not count."""
+        nodes = (await self._client.list(Node)).items
+        if not all(is_ready(node) for node in nodes if node.metadata.name in self._fault.nodes):
+            return False
+        current = {_key(pod): pod for pod in (await self._client.list(Pod)).items}
+        is_reboot = self._fault.kind == STOP
+        self._awaited = [
+            pod
+            for pod in self._awaited
+            if not has_recovered(pod, current.get(_key(pod)), is_reboot=is_reboot)
+        ]
+        return not self._awaited
+
+
+def has_recovered(before: Pod, now: Pod | None, *, is_reboot: bool) -> bool:
+    """Return whether there is no more to wait for, given the pod that has the name now. Pure."""
+    if now is None:
+        return True
+    if now.metadata.deletion_timestamp or now.status.phase in ("Succeeded", "Failed"):
+        # A StatefulSet's next pod can only start once this one is gone.
+        return all(owner.kind != "StatefulSet" for owner in now.metadata.owner_references)
+    is_same_pod = now.metadata.uid == before.metadata.uid
+    # After a short power cut, the status still describes the containers that have died.
+    is_stale = is_reboot and is_same_pod and _restarts(now) == _restarts(before)
+    return is_ready(now) and not is_stale
+
+
+def _key(pod: Pod) -> str:
+    return f"{pod.metadata.namespace}/{pod.metadata.name}"
+
+
+def _restarts(pod: Pod) -> int:
+    return sum(status.restart_count for status in pod.status.container_statuses)
