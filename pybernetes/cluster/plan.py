@@ -18,7 +18,7 @@ from pybernetes.contracts import metrics_targets
 from pybernetes.contracts.metrics_targets import Target
 from pybernetes.primitives.dataclass import dataclass
 
-from . import node_timeouts
+from . import node_networks, node_timeouts
 from .setting_types import Service
 from .settings import LOOPBACK, SETTINGS, flag_of, non_default_values
 from .spec import ClusterSpec
@@ -186,10 +186,11 @@ def _proxy(spec: ClusterSpec) -> Process:
         "proxy",
         *proxy_flags(spec),
         *_network_flags(spec),
+        *node_networks.flags(spec),
         f"--node-faults={spec.faults}",
         f"--load-balancer-cidr={spec.load_balancer_range}",
         f"--reserved-addresses={spec.api_address}:{spec.api_port}",
-        f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
+        f"--reserved-addresses={spec.gateway_ip}:{spec.api_port}",
         *(
             f"--reserved-addresses={_address(spec, listener)}"
             for listener in listeners(spec)
@@ -221,6 +222,7 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
         f"--pod-cidr={spec.node_cidr(number)}",
         f"--cluster-cidr={spec.pod_cidr}",
         *_only_if(not spec.privileged, "--rootless=always"),
+        *node_networks.flags(spec),
     )
 
 

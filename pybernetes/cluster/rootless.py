@@ -37,6 +37,8 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
         return pid
     # `has_agents` says that the node agents also run inside the holder's namespaces.
     settings = {"pods": networks.private_pod_cidr(spec), "has_agents": spec.is_rootless_full}
+    if spec.has_node_networks:
+        settings["nodes"] = spec.pod_cidr
     replace_file(spec.run / SETTINGS, json.dumps(settings).encode(), fsync=False)
     read_end, write_end = os.pipe()
     with open(read_end, "rb") as pipe:
@@ -74,9 +76,9 @@ def _run_holder(spec: ClusterSpec, close_inherited: Callable[[], None], reply_pi
     programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
     set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
     _, _, prefix_length = spec.pod_cidr.partition("/")
-    node = IPv4Interface(f"{spec.node_ip(1)}/{prefix_length}")
+    gateway = IPv4Interface(f"{spec.gateway_ip}/{prefix_length}")
     try:
-        listener = network_holder.create(spec.run, spec.bridge, node, spec.service_cidr)
+        listener = network_holder.create(spec.run, spec.bridge, gateway, spec.service_cidr)
     except network_holder.Forbidden as error:
         os.write(reply_pipe, str(error).encode())
         return 1

@@ -66,6 +66,8 @@ class ClusterSpec(ClusterSettings):
     """
     has_own_pod_cidr: bool = False
     """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
+    has_node_networks: bool = False
+    """Whether each node has a network namespace (`linux/node_networks.py`); fixed until `down`."""
     service_cidr_ipv6: str = ""
     """The second range of --service-cidr. The API allocates from it, but nothing routes it."""
     cluster_domain: str = "cluster.local"
@@ -243,7 +245,14 @@ class ClusterSpec(ClusterSettings):
         """The API server's address for pods, which cannot reach the host's loopback if isolated."""
         has_bridge = self.nodes > 0 and (self.privileged or self.has_rootless_network)
         is_loopback = ipaddress.ip_address(self.api_address).is_loopback
-        return self.node_ip(1) if has_bridge and is_loopback else self.api_address
+        return self.gateway_ip if has_bridge and is_loopback else self.api_address
+
+    @property
+    def gateway_ip(self) -> str:
+        """The host's address on the pod bridge: node 1's, unless nodes have their own networks."""
+        if self.has_node_networks:
+            return str(ipaddress.ip_network(self.pod_cidr)[1])
+        return self.node_ip(1)
 
     def unless_patched(self, flag: str) -> tuple[str, ...]:
         """Return `(flag,)` for a `--flag=value`, or `()` if a `pybernetes kind` config sets it.
@@ -272,7 +281,7 @@ class ClusterSpec(ClusterSettings):
         return self.subnet(self.first_subnet + number - 1)
 
     def node_ip(self, number: int) -> str:
-        """Return the InternalIP of node `number`: the gateway of its pods."""
+        """Return the InternalIP of node `number`: the first address of its pod CIDR."""
         if self.is_loopback_only:
             return LOOPBACK
         return str(ipaddress.ip_network(self.node_cidr(number))[1])
@@ -311,6 +320,11 @@ class ClusterSpec(ClusterSettings):
     def faults(self) -> Path:
         """Directory of the node faults; see `component/fault_directory.py`."""
         return self.run / "faults"
+
+    @property
+    def node_networks(self) -> Path:
+        """Directory of the nodes' network namespaces."""
+        return self.run / "node-networks"
 
     @property
     def image_store(self) -> Path:

@@ -9,9 +9,12 @@ or a cloud controller manager owns the addresses."""
 # These two are normally the Node's InternalIP and ExternalIP. They are set as annotations only if a
 # cloud controller manager owns the Node's addresses.
 NODE_IP: Final = "pybernetes.io/node-ip"
-"""The node's IP, which is the gateway of its pods."""
+"""The node's IP, at which its agent and its node ports listen."""
 MACHINE_IP: Final = "pybernetes.io/machine-ip"
 """The IP of the machine that the node runs on."""
+
+OWN_NETWORK: Final = "pybernetes.io/own-network"
+"""Set if the node has a network namespace of its own, and so shares no ports with its machine."""
 
 NEIGHBORS: Final = "pybernetes.io/neighbors"
 """The CIDR of the machines that the node's machine reaches without VXLAN."""

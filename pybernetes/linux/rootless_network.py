@@ -30,7 +30,7 @@ SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
 """The file that says why the kernel refused the namespaces. If it exists, there is no holder."""
 SETTINGS: Final = "network.json"
-"""The file with the holder's `pods` and `has_agents`. Holders of version 0.2.0 have none."""
+"""The file with the holder's `pods`, `has_agents` and `nodes`. Holders of 0.2.0 have none."""
 MESSAGE_BYTES_MAX: Final = 1 << 14
 SOCKETS_MAX: Final = 32
 """The maximum number of sockets per response."""
@@ -80,6 +80,8 @@ class RootlessNetwork:
     """The range in 127/8 that stands for `services` on the host, and has the load balancers."""
     has_agents: bool = False
     """Whether the node agents run in the holder's user and mount namespaces."""
+    nodes: IPv4Network | None = None
+    """The range of the nodes' IPs, if each node has its own network (`node_networks.py`)."""
 
     @classmethod
     def find(cls, directory: Path | None, pods: str, services: str) -> "RootlessNetwork | None":
@@ -96,6 +98,7 @@ class RootlessNetwork:
             services=IPv4Network(services),
             host_services=IPv4Network(on_loopback(services)),
             has_agents=settings["has_agents"],
+            nodes=IPv4Network(settings["nodes"]) if settings.get("nodes") else None,
         )
 
     @property
@@ -104,12 +107,17 @@ class RootlessNetwork:
         return str(self.services.network_address)
 
     def has(self, host: str) -> bool:
-        """Return whether `host` is a pod or Service IP. Node IPs are on the host."""
+        """Return whether `host` is in the pod network: a pod's or Service's IP, or one of `nodes`.
+
+        The gateway, and any node without a network of its own, is on the host.
+        """
         try:
             packed = socket.inet_pton(socket.AF_INET, host)
         except (OSError, ValueError):
             return False
         ip_number = int.from_bytes(packed)
+        if self.nodes is not None and _contains(self.nodes, ip_number):
+            return ip_number != int(self.nodes.network_address) + NODE_HOST_NUMBER
         is_pod = _contains(self.pods, ip_number) and packed[-1] != NODE_HOST_NUMBER
         return (
             is_pod

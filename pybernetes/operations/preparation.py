@@ -12,9 +12,11 @@ from typing import Any
 
 from pybernetes.cluster import (
     data_dirs,
+    forks,
     launch,
     moves,
     networks,
+    node_networks,
     old_proxy,
     overwritten_modules,
     platforms,
@@ -92,6 +94,8 @@ def prepare(
     # Also save the spec if the data directory has moved, since cluster.json records its path.
     if spec != saved or not moves.is_recorded(spec.data_dir):
         save(spec)
+    if not launch.exists(spec):  # otherwise pods may be running in the networks that they have
+        spec = _choose_node_networks(spec)
     if is_new:
         store_data.allow_first_start(spec)
     for directory in (spec.run, spec.logs, spec.pki):
@@ -104,6 +108,36 @@ def prepare(
     run_dir.remove_marker(spec.run / run_dir.DISCARD_PODS)
     launch.record(spec, owner)
     return spec, sockets
+
+
+def _choose_node_networks(spec: ClusterSpec) -> ClusterSpec:
+    """Decide whether the nodes get their own networks, and save that if it is a change."""
+    has_node_networks = node_networks.are_possible(spec) and _runtime_of(spec) == "process"
+    if has_node_networks != spec.has_node_networks:
+        spec = replace(spec, has_node_networks=has_node_networks)
+        save(spec)
+    return spec
+
+
+def _runtime_of(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. For `auto`, make and record the choice that they would make."""
+    if spec.runtime != "auto":
+        return spec.runtime
+    if not spec.privileged:
+        return "process"
+    from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+
+    def choose() -> None:
+        import asyncio
+
+        from pybernetes.services.nodeagent.runtime.detect import auto_choice
+
+        asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store))
+
+    if recorded_runtime(spec.image_store) is None:
+        forks.check_in_fork(choose)  # it starts threads
+    choice = recorded_runtime(spec.image_store)
+    return choice.runtime if choice else spec.runtime
 
 
 def _print_warnings(spec: ClusterSpec) -> None:

@@ -228,6 +228,8 @@ def _changes_host_network(spec: ClusterSpec, saved: ClusterSpec) -> bool:
         or (spec.api_address == LOOPBACK) != (saved.api_address == LOOPBACK)
         or spec.api_address.startswith("127.") != saved.api_address.startswith("127.")
         or bool(spec.machine) != bool(saved.machine)
+        or spec.strict != saved.strict
+        or (saved.has_node_networks and spec.runtime != saved.runtime)
     )
 
 

@@ -78,8 +78,12 @@ async def listen(
     tls: ssl.SSLContext | None,
     anonymous: AnonymousConnections,
     handshake_s: float = HANDSHAKE_TIMEOUT_S,
+    *,
+    sockets: Sequence[socket.socket] = (),
 ) -> Listener:
     """Bind `host:port` or `unix:path`. Raises OSError.
+
+    With TLS, the caller may instead pass `sockets` that listen already.
 
     The listener accepts connections only after its `start_serving` is called.
     """
@@ -99,10 +103,10 @@ async def listen(
     has_inherited_socket = "sock" in arguments
     if has_inherited_socket:
         sockets = [arguments["sock"]]
-    else:
+    elif not sockets:
         sockets = _bind(arguments["host"], arguments["port"])
     distribute = partial(distributor.get(), address)
-    return _TlsListener(sockets, protocol, tls, anonymous, handshake_s, distribute)
+    return _TlsListener([*sockets], protocol, tls, anonymous, handshake_s, distribute)
 
 
 def port_of(listener: Listener) -> int:

@@ -20,6 +20,12 @@ class Config(ComponentOptions):
 
     node_name: str = option("node-1", "name of the Node")
     node_ip: str = option("10.244.1.1", "InternalIP of the node, and default gateway of its pods")
+    node_networks: Path | None = option(
+        None, "directory of the nodes' own network namespaces; if unset, nodes use the host's"
+    )
+    gateway_ip: str = option(
+        "", "with --node-networks, the host's IP on the bridge, and the default gateway of pods"
+    )
     external_ip: str = option("", "address of this host in a multi-host cluster")
     vxlan: str = option(
         "auto", "when pod traffic to and from this host uses VXLAN: auto (across routers) or always"
@@ -129,6 +135,11 @@ class Config(ComponentOptions):
             return IPv4Address(self.node_ip).is_loopback
         return self.rootless == "always"
 
+    @property
+    def pod_gateway(self) -> str:
+        """The default gateway of the node's pods."""
+        return self.gateway_ip or self.node_ip
+
     def __post_init__(self) -> None:
         """Validate the flags. Raises ValueError."""
         parse_targets(self.metrics_targets)  # only for its errors
@@ -141,6 +152,10 @@ class Config(ComponentOptions):
                 raise ValueError(f'{flag}: Unsupported value: "{value}"')
         if self.skip_probe_delays and self.runtime != "fake":
             raise ValueError("--skip-probe-delays: needs --runtime fake")
+        if bool(self.node_networks) != bool(self.gateway_ip):
+            raise ValueError("--node-networks and --gateway-ip need each other")
+        if self.node_networks and self.runtime not in ("auto", "process"):
+            raise ValueError("--node-networks: needs --runtime process")
         if self.vxlan not in ("auto", "always"):
             raise ValueError(
                 f'--vxlan: Unsupported value: "{self.vxlan}": supported values: "auto", "always"'
@@ -154,6 +169,7 @@ class Config(ComponentOptions):
             ("--node-cpu", self.node_cpu, node_size.cpu_milli),
             ("--node-memory", self.node_memory, node_size.memory_kib),
             ("--node-ip", self.node_ip, IPv4Address),
+            ("--gateway-ip", self.gateway_ip, IPv4Address),
             ("--external-ip", self.external_ip, IPv4Address),
             ("--dns-address", self.dns_address, IPv4Address),
             ("--pod-cidr", self.pod_cidr, IPv4Network),

@@ -232,7 +232,11 @@ def _create_routing(
         progress=progress,
         syncs=syncs,
         lags=config.strict,
+        is_local=proxy.engine.network.is_local,
     )
+    if (nodes := proxy.engine.network.nodes) is not None:
+        nodes.refresh()  # before the saved table is served
+        proxy.writers.start(nodes.run(listeners.move_to_node_networks), "node-networks")
     return _Routing(
         compiler=compiler,
         follower=follower,
@@ -307,6 +311,10 @@ def _create_network(
         from .relay.rootless import BothNetworks  # most proxies have one network
 
         network = BothNetworks(rootless, bound)
+    if config.node_networks is not None:
+        from .relay.node_networks import NodeSockets  # only a strict cluster has them
+
+        network.nodes = NodeSockets(config.node_networks, IPv4Address(config.gateway_ip), rootless)
     if rootless is not None or has_host_bridge(config):
         try:
             network.wire = resources.enter_context(closing(network.open_wire()))

@@ -76,6 +76,10 @@ class Config(ComponentOptions):
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
+    node_networks: Path | None = option(
+        None, "directory of the nodes' own network namespaces; if unset, nodes use the host's"
+    )
+    gateway_ip: str = option("", "with --node-networks, the host's IP on the pod bridge")
     node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")
     handover_socket: Path | None = option(
         None, "Unix socket on which the supervisor asks for the listeners during an upgrade"
@@ -119,6 +123,11 @@ class Config(ComponentOptions):
                     raise ValueError("this proxy serves no Ingresses")
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
+        if bool(self.node_networks) != bool(self.gateway_ip):
+            raise ValueError("--node-networks and --gateway-ip need each other")
+        if self.gateway_ip:
+            with checking("--gateway-ip", self.gateway_ip):
+                ipaddress.IPv4Address(self.gateway_ip)
         if self.dns_address:
             with checking("--dns-address", self.dns_address):
                 ipaddress.IPv4Address(self.dns_address)
@@ -132,7 +141,11 @@ def cluster_networks(config: Config) -> Networks:
     separate_range = None if load_balancers.subnet_of(services) else load_balancers
     is_rootless = ipaddress.IPv4Network(config.service_cidr).is_loopback
     return Networks(
-        services=services, pods=pods, load_balancers=separate_range, is_rootless=is_rootless
+        services=services,
+        pods=pods,
+        load_balancers=separate_range,
+        is_rootless=is_rootless,
+        gateway_ip=config.gateway_ip,
     )
 
 
@@ -176,12 +189,14 @@ def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | Non
     """Find the pods' own network of a rootless cluster.
 
     Returns the config with that network's range as `cluster_cidr`, and the network. Without such a
-    network, returns the unchanged config and None.
+    network, returns the config and None; rootless nodes then have no networks of their own either.
     """
     services = config.private_service_cidr or config.service_cidr
     network = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, services)
     if network:
         config = replace(config, cluster_cidr=str(network.pods))
+    elif not has_host_bridge(config):
+        config = replace(config, node_networks=None, gateway_ip="")
     return config, network
 
 

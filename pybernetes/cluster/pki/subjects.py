@@ -101,7 +101,7 @@ def _apiserver_hosts(spec: ClusterSpec) -> tuple[str, ...]:
         "kubernetes.default.svc",
         f"kubernetes.default.svc.{spec.cluster_domain}",
         spec.kubernetes_address,
-        spec.node_ip(1),
+        spec.gateway_ip,
     ]
     if spec.api_address != LOOPBACK:
         hosts.append(spec.api_address)

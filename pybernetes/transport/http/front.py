@@ -9,8 +9,9 @@ HTTP/2, and other clients offer both.
 """
 
 import asyncio
+import socket
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
@@ -123,8 +124,8 @@ class Front:
         """The number of open client connections."""
         return len(self._connections)
 
-    async def start(self, listen: str) -> int:
-        """Bind `host:port` and serve; return the port. Raises OSError."""
+    async def start(self, listen: str, sockets: Sequence[socket.socket] = ()) -> int:
+        """Bind `host:port`, or take `sockets`, and serve; return the port. Raises OSError."""
         try:
             self._listener = await listen_on(
                 listen,
@@ -132,6 +133,7 @@ class Front:
                 self._tls_context,
                 self.anonymous,
                 self.limits.handshake_s,
+                sockets=sockets,
             )
             await self._listener.start_serving()
         except OSError as error:

@@ -33,13 +33,13 @@ from pybernetes.component import fault_directory, fault_enforcer
 from pybernetes.component.run import RestartRequested
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Kind, NodeFaults
 from pybernetes.linux import rootless_network
+from pybernetes.linux.node_networks import socket_inside
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
 from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
-from ..runtime import localhost
 from ..runtime.protocol import ContainerRuntime
 from .power import Power, thaw
 
@@ -153,7 +153,7 @@ class OwnFaults:
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
         if holder is None:
-            return localhost.socket_inside(namespace, socket.AF_INET)
+            return socket_inside(namespace, socket.AF_INET)
         return holder.socket_inside(namespace, socket.AF_INET)
 
 

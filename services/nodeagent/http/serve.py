@@ -1,6 +1,7 @@
 """Assembles the kubelet API, and gRPC on the same port."""
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -14,13 +15,16 @@ from pybernetes.contracts import metrics_targets
 from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.request import Request
+from pybernetes.transport.listener import BACKLOG
 
+from ..config import Config
 from ..core.node.settings import Settings
 from ..node.credentials import Credentials
 from ..node.evictions import Evictions
 from ..node.statistics import Statistics
 from ..pods.actions import PodActions
 from ..pods.manager import PodManager
+from ..runtime.protocol import ContainerRuntime
 from ..servicers.node import NodeAgent
 from .api import KubeletApi
 from .claims import PvcMetrics
@@ -97,8 +101,28 @@ async def serve(
         tasks=tasks,
         clock=clock,
     )
-    await server.start()
+    await server.start(await _node_listeners(runtime, config) if runtime.has_node_network else ())
     return server.drain
+
+
+async def _node_listeners(runtime: ContainerRuntime, config: Config) -> list[socket.socket]:
+    """Listen in the node's own network, on all addresses as the kubelet does. Raises OSError.
+
+    The host cannot reach a rootless node's network, so such a node also listens on the host.
+    """
+    host, _, port = config.listen.rpartition(":")
+    inside = await runtime.socket_for(config.node_ip)
+    assert inside is not None
+    try:
+        inside.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        inside.bind(("", int(port)))
+        inside.listen(BACKLOG)
+        if not config.is_rootless:
+            return [inside]
+        return [inside, socket.create_server((host, int(port)), backlog=BACKLOG)]
+    except OSError as error:
+        inside.close()
+        raise OSError(f"cannot listen on {config.listen}: {error.strerror}") from error
 
 
 def _add_grpc_service(

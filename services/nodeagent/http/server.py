@@ -7,7 +7,8 @@ Source: kubelet, pkg/kubelet/server/server.go.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import socket
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from time import perf_counter
 from typing import Final
 
@@ -69,9 +70,9 @@ class KubeletServer:
             grpc=require_client_certificate(rpc.accept),
         )
 
-    async def start(self) -> None:
-        """Bind and serve. Raises OSError if the address cannot be bound."""
-        await self._front.start(self._rpc.listen)
+    async def start(self, sockets: Sequence[socket.socket] = ()) -> None:
+        """Serve on `sockets`, or else bind. Raises OSError if the address cannot be bound."""
+        await self._front.start(self._rpc.listen, sockets)
         await self._rpc.start(binds=False)
         log.info("serving HTTPS and gRPC", listen=self._rpc.listen)
 

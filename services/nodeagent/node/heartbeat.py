@@ -279,7 +279,8 @@ class Heartbeat:
         )
 
     def _changing_annotations(self) -> dict[str, str | None]:
-        return {**self._host_ports.annotations(), **self.annotations()}
+        own_network = {node_agents.OWN_NETWORK: "true" if self._runtime.has_node_network else None}
+        return {**self._host_ports.annotations(), **own_network, **self.annotations()}
 
     async def _update_status(self, node: Node) -> None:
         """Measure the machine, and write the Node's status if it is out of date.

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from socket import gethostname
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
@@ -29,7 +28,6 @@ from ..core.pods import environment as env
 from ..core.pods import forgiven, reboot
 from ..core.pods.capabilities import as_in_containerd
 from ..core.pods.events import field_path_of
-from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import has_strict_groups, identity_of
 from ..core.pods.observed import UNKNOWN_CODE, Observed
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
@@ -58,7 +56,7 @@ from ..runtime.protocol import (
 )
 from ..volumes import files
 from ..volumes.pods import PodVolumes
-from . import env_files, hooks, mount_points, placement, resolv_conf, termination
+from . import env_files, hooks, host_names, mount_points, placement, resolv_conf, termination
 from .addresses import AddressPool
 from .policy_gate import PolicyGate
 from .prober import Prober
@@ -67,7 +65,6 @@ from .references import ReferenceReader
 if TYPE_CHECKING:
     from .simulator import Simulator
 
-HOSTS = Path("/etc/hosts")
 GRACE_MIN_S = 2.0
 """Minimum time between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
 
@@ -134,9 +131,8 @@ class PodActions:
         except OSError as error:
             text = f"unable to ensure pod container exists: {error}"
             raise StartError("FailedCreatePodContainer", text) from error
-        dns_name = name_of(pod, self.config.cluster_domain)
         try:
-            hostname = gethostname() if spec.host_network else kernel_name(pod, dns_name)
+            hostname = host_names.hostname(pod, self.config, self.runtime)
         except ValueError as error:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
         handler = await self._resolve_handler(spec.runtime_class_name)
@@ -150,7 +146,7 @@ class PodActions:
                 ip=ip,
                 host_network=spec.host_network,
                 resolv_conf=self._resolv_conf(pod),
-                hosts=_hosts_file(pod, dns_name, ip, shares_network=self.runtime.shares_network),
+                hosts=host_names.hosts_file(pod, ip, self.config, self.runtime),
                 host_pid=spec.host_pid,
                 host_ipc=spec.host_ipc,
                 privileged=any(map(is_privileged, all_containers(pod))),
@@ -462,15 +458,16 @@ class PodActions:
         """Return the pod's resolv.conf, and emit warnings about dropped entries."""
         config = self.config
         node_resolver = resolv_conf.read(config.resolv_conf)
-        result = resolver_of(pod, node_resolver, config.dns_address, config.cluster_domain)
+        result = resolver_of(
+            pod,
+            node_resolver,
+            config.dns_address,
+            config.cluster_domain,
+            has_node_network=self.runtime.has_node_network,
+        )
         for warning in result.warnings:
             self.recorder.event(pod, "Warning", "DNSConfigForming", warning)
         return result.resolver.text
-
-
-def _hosts_file(pod: Pod, dns_name: Name, ip: str, *, shares_network: bool) -> str:
-    node_hosts = HOSTS.read_text() if pod.spec.host_network else ""
-    return hosts(pod, dns_name, ip, node_hosts, shares_network=shares_network)
 
 
 def _sysctls(spec: PodSpec) -> dict[str, str]:

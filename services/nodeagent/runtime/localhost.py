@@ -1,16 +1,11 @@
-"""Connects to localhost inside a network namespace.
-
-A socket stays in the namespace in which it was created. So a temporary thread enters the namespace,
-creates the socket, and exits.
-"""
+"""Connects to localhost inside a network namespace."""
 
 import asyncio
 import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pybernetes.linux import namespaces
-from pybernetes.uninterrupted import in_own_thread
+from pybernetes.linux.node_networks import socket_inside
 
 FAMILIES = {"127.0.0.1": socket.AF_INET, "::1": socket.AF_INET6}
 CONNECT_TIMEOUT_S = 10.0
@@ -59,14 +54,3 @@ async def connect_or_close(sock: socket.socket, host: str, port: int) -> socket.
         if not is_connected:
             sock.close()
     return sock
-
-
-def socket_inside(namespace: Path, family: int) -> socket.socket:
-    """Return a TCP socket in a network namespace. Blocks. Raises OSError."""
-    return in_own_thread(_enter_and_create_socket, namespace, family)
-
-
-def _enter_and_create_socket(namespace: Path, family: int) -> socket.socket:
-    """Move the calling thread into the namespace for good, and create a socket there."""
-    namespaces.enter(namespace)
-    return socket.socket(family, socket.SOCK_STREAM)

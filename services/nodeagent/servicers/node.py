@@ -207,7 +207,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def _dial(self, start: pb.ForwardStart) -> socket.socket:
         """Connect to the requested port. Raises OSError."""
         if not start.pod:
-            return await localhost.dial_first((self._node_ip,), start.port)
+            return await self._dial_address(self._node_ip, start.port)
         pod = await self._find_pod(start.namespace, start.pod, start.pod_uid)
         if self._is_host_process(pod):
             return await localhost.dial_first(("127.0.0.1", self._node_ip), start.port)
@@ -217,10 +217,13 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         sandbox = (await self._runtime.inspect(uid)).sandbox
         if sandbox is None:
             raise ConnectionRefusedError(f"the pod {diagnosed_messages.NO_POD_ADDRESS}")
-        # The runtime returns a socket only if an ordinary one cannot reach the pod's IP.
-        if sock := await self._runtime.socket_for(sandbox.ip):
-            return await localhost.connect_or_close(sock, sandbox.ip, start.port)
-        return await localhost.dial_first((sandbox.ip,), start.port)
+        return await self._dial_address(sandbox.ip, start.port)
+
+    async def _dial_address(self, ip: str, port: int) -> socket.socket:
+        # The runtime returns a socket only if an ordinary one will not do.
+        if sock := await self._runtime.socket_for(ip):
+            return await localhost.connect_or_close(sock, ip, port)
+        return await localhost.dial_first((ip,), port)
 
     async def _find_pod(self, namespace: str, name: str, uid: str) -> Pod:
         """Look up a pod, waiting for the informer to sync if needed. Raises NotFound."""

@@ -58,7 +58,7 @@ class Compiler:
         which node ports and host ports listen too.
         """
         if nodes != self.nodes.by_name or machine != self.nodes.machine_ips:
-            self.nodes = Nodes(nodes, machine, self.networks.services)
+            self.nodes = Nodes(nodes, machine, self.networks.services, self.networks.gateway_ip)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)
         rank = (Rank.HOST_PORT, "")

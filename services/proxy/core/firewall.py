@@ -141,21 +141,27 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
 
 
 def nat(
-    pods: IPv4Network, no_masquerade: Iterable[IPv4Network], *, keeps_clients: bool
+    pods: IPv4Network,
+    no_masquerade: Iterable[IPv4Network],
+    *,
+    keeps_clients: bool,
+    nodes: IPv4Network | None = None,
 ) -> list[nft.Message]:
     """Return the NAT table, which masquerades the traffic that leaves the pod network.
 
     With `keeps_clients`, the proxy's connections to pods get the original client's IP as their
     source. The proxy passes that IP to the rule in its socket's priority; see `client_addresses`.
+    `nodes` is a range outside `pods` whose nodes are on the bridge, and count as pods for this.
     """
     table = nat_table(pods)
     accept = nft.verdict(nft.ACCEPT)
     from_pods = nft.source() + nft.within(pods)
-    to_pods = nft.destination() + nft.within(pods)
     has_client = nft.priority_as_address() + nft.compare(CLIENT_ADDRESS_MIN.packed, nft.AT_LEAST)
     rules = []
     if keeps_clients:
-        rules.append(to_pods + has_client + nft.priority_as_address() + nft.snat())
+        for backends in filter(None, (pods, nodes)):
+            to_backends = nft.destination() + nft.within(backends)
+            rules.append(to_backends + has_client + nft.priority_as_address() + nft.snat())
     # In a NAT chain, to accept a packet means to leave its source as it is.
     for interface in CLUSTER_INTERFACES:
         rules.append(nft.meta(nft.META_OIFNAME) + nft.compare(interface) + accept)

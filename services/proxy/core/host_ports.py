@@ -16,7 +16,7 @@ import msgspec
 
 from pybernetes.rules.host_ports import ANY_IP, Claim
 
-from .table import Backend, Front, Inconsistent, Refusal, Route
+from .table import LOOPBACK, Backend, Front, Inconsistent, Refusal, Route
 
 
 class NodeClaims(msgspec.Struct, frozen=True):
@@ -39,7 +39,8 @@ def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Rout
         for claim in node.claims:
             is_wildcard = claim.address == ANY_IP
             address = node.address if is_wildcard else claim.address
-            result = _route(claim, address)
+            is_on_node_loopback = is_wildcard or claim.address == LOOPBACK
+            result = _route(claim, address, node.address if is_on_node_loopback else "")
             if isinstance(result, Route) and result.front in used:
                 result = Refusal(claim.pod, f"{result.front} is already in use", claim.uid)
             if isinstance(result, Route):
@@ -54,11 +55,18 @@ def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Rout
             yield result
 
 
-def _route(claim: Claim, address: str) -> Route | Refusal:
+def _route(claim: Claim, address: str, node_ip: str = "") -> Route | Refusal:
     host, _, port = claim.to.rpartition(":")
     try:
         front = Front(address, claim.port, claim.protocol)
         backend = Backend(host, int(port))
-        return Route(claim.pod, port_name="", front=front, backends=(backend,), pod_uid=claim.uid)
+        return Route(
+            claim.pod,
+            port_name="",
+            front=front,
+            backends=(backend,),
+            pod_uid=claim.uid,
+            node_ip=node_ip,
+        )
     except (Inconsistent, ValueError) as error:
         return Refusal(claim.pod, str(error), claim.uid)

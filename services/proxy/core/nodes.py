@@ -31,12 +31,18 @@ class Nodes:
     """All nodes, seen from this machine. One machine may run several nodes. Immutable."""
 
     def __init__(
-        self, by_name: Mapping[str, NodeInfo], machine_ips: Collection[str], services: IPv4Network
+        self,
+        by_name: Mapping[str, NodeInfo],
+        machine_ips: Collection[str],
+        services: IPv4Network,
+        gateway_ip: str = "",
     ) -> None:
         """Index the nodes.
 
         Node ports listen on `machine_ips` too. `services` is the Service CIDR.
         A client with an address from either is located on HOST.
+
+        `gateway_ip` is the host's address on the bridge if the nodes have their own networks.
         """
         self.by_name = by_name
         self.machine_ips = machine_ips
@@ -45,6 +51,8 @@ class Nodes:
         ]
         """The names of the nodes on this machine."""
         self.addresses = {node.address for node in by_name.values()}
+        self.own_networks = self.addresses if gateway_ip else set()
+        """The IPs of the nodes that have their own networks: clients there are not the host."""
         self.other_machine_ips = {node.external_ip for node in by_name.values()} - {
             "",
             *machine_ips,
@@ -66,6 +74,10 @@ class Nodes:
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
         for network in (services, *map(IPv4Network, machine_ips)):
             self._add(network, HOST)
+        if gateway_ip:
+            for name, node in by_name.items():  # a rootless node's IP is outside its pod CIDR
+                self._add(IPv4Network(node.address), name)
+            self._add(IPv4Network(gateway_ip), HOST)
         self._owners = dict(sorted(self._owners.items()))  # the narrowest networks first
 
     def locate(self, client_ip: str) -> str | None:

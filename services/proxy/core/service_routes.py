@@ -71,6 +71,8 @@ class Networks(NamedTuple):
     load_balancers: IPv4Network | None = None
     """The load balancer IP range; set only if it is outside the Service CIDR."""
     is_rootless: bool = False
+    gateway_ip: str = ""
+    """The host's address on the pod bridge, if the nodes have their own networks."""
 
 
 class ServiceRoutes:
@@ -151,7 +153,13 @@ class ServiceRoutes:
                     self._nodes, by_node={name: cluster, HOST: local or cluster}, others=local
                 )
             self._request_port(
-                Rank.ALLOCATED, endpoints, node.address, port.node_port, clients, is_external=True
+                Rank.ALLOCATED,
+                endpoints,
+                node.address,
+                port.node_port,
+                clients,
+                is_external=True,
+                node_ip=node.address,
             )
         external = self._external_clients(endpoints)
         for address in self._nodes.machine_ips:
@@ -253,6 +261,7 @@ class ServiceRoutes:
         origin: Origin = Origin.CLUSTER,
         *,
         is_external: bool = False,
+        node_ip: str = "",
     ) -> None:
         """Request a route that serves a port of the Service at `address` and `front_port`."""
         front = Front(address, front_port, endpoints.port.protocol or TCP)
@@ -278,6 +287,7 @@ class ServiceRoutes:
             terminating=() if front.protocol == TCP else endpoints.terminating(),
             is_masqueraded=is_external and not self._is_external_policy_local,
             has_only_remote_endpoints=not backends and bool(endpoints.cluster(())),
+            node_ip=node_ip,
             slices=endpoints.slices,
         )
 

@@ -79,7 +79,8 @@ class Clients:
     def backends(self, client_ip: str, front: Front) -> Backends:
         """Return the backends of one client."""
         # When the host connects to one of its own addresses, that is also the source.
-        node = HOST if client_ip == front.address else self.nodes.locate(client_ip)
+        is_own_address = client_ip == front.address and client_ip not in self.nodes.own_networks
+        node = HOST if is_own_address else self.nodes.locate(client_ip)
         if (ranges := self.source_ranges) is not None:
             address = ipaddress.IPv4Address(client_ip)
             is_within = any(address in network for network in ranges)
@@ -129,6 +130,8 @@ class Route:
     """Whether a traffic policy is the reason for having no backends. kube-proxy then drops."""
     stale_backends: frozenset[Backend] = frozenset()
     """Those of `backends` that only the stale tables have; see `faults/stale_routes.py`."""
+    node_ip: str = ""
+    """The node that also serves the route on its own 127.0.0.1, if it has a network of its own."""
     slices: tuple[EndpointSlice, ...] = field(default=(), compare=False, repr=False)
     """The EndpointSlices that the backends came from, in which events find a pod's name."""
 

@@ -29,8 +29,12 @@ class _Address(NamedTuple):
 class ClientAddresses:
     """Preserves the client's source IP on connections whose replies pass through this machine."""
 
-    def __init__(self, pods: IPv4Network, is_host: Callable[[str], bool]) -> None:
+    def __init__(
+        self, pods: IPv4Network, is_host: Callable[[str], bool], nodes: IPv4Network | None = None
+    ) -> None:
+        """`nodes` is the range of nodes that are on the bridge, if that is not within `pods`."""
         self._pods = pods
+        self._nodes = nodes or pods
         self._is_host = is_host
         self._remote: Collection[IPv4Network] = ()
         self._classify = lru_cache(maxsize=ADDRESSES_MAX)(self._classify_uncached)
@@ -58,6 +62,6 @@ class ClientAddresses:
         address = IPv4Address(text)
         return _Address(
             priority=b"" if self._is_host(text) else struct.pack("=I", int(address)),
-            is_in_pod_network=address in self._pods,
+            is_in_pod_network=address in self._pods or address in self._nodes,
             is_remote_pod=any(address in network for network in self._remote),
         )

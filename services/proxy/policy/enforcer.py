@@ -37,7 +37,7 @@ from ..core.policy.state import State, Update
 from ..core.table import Front
 from ..firewall.nftables import Nftables
 from ..relay.listeners import Listeners
-from ..relay.sockets import Network, is_local_address
+from ..relay.sockets import Network
 from .kernel_table import KernelTable
 from .saved import SavedPolicies
 
@@ -107,7 +107,7 @@ class Enforcer:
         self._events = events
         self._network = network
         self._listeners = listeners
-        self._state = State(pod_cidr, config.dns_address, is_local_address)
+        self._state = State(pod_cidr, config.dns_address, network.is_local)
         bridge = config.local_bridge if has_host_bridge(config) else ""
         self._kernel_table = KernelTable(nftables, pod_cidr, bridge)
         self._saved = None if saved_path is None else SavedPolicies(saved_path)
@@ -125,7 +125,9 @@ class Enforcer:
         # `member` reduces a pod to what policies need; it is None without an IP of its own.
         self._pods = _Watched(informers.of(Pod), member, on_change)
         self._nodes = _Watched(
-            informers.of(Node, label_selector=NOT_SIMULATED), node_addresses, on_change
+            informers.of(Node, label_selector=NOT_SIMULATED),
+            lambda node: node_addresses(node, config.gateway_ip),
+            on_change,
         )
         self._gateway_services = _Watched(informers.of(Service), gateway_fronts, on_change)
         self._restore()

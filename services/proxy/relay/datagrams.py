@@ -216,7 +216,7 @@ class Datagrams:
         if len(self._flows) >= FLOWS_MAX:
             self._close_flow(next(iter(self._flows.values())))
         try:
-            source_ip = "" if balancer.masquerades else client_ip
+            source_ip = self._network.source_ip(balancer, client_ip)
             sock = connected_datagram_socket(self._network, backend, source_ip)
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))

@@ -103,7 +103,7 @@ class Dialer:
             return
         dial.tried += (backend,)
         try:
-            source_ip = "" if dial.balancer.masquerades else dial.client_ip
+            source_ip = network.source_ip(dial.balancer, dial.client_ip)
             sock = network.socket_to(backend.address, source_ip, socket.SOCK_STREAM)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Delay the handshake's final ACK until the sides are paired, to piggyback it on the

@@ -76,7 +76,7 @@ class Engine:
         if network.wire is not None:
             self._handshakes = Handshakes(network.wire, self._dialer, self.call_later)
             self._silences = Silences(network.wire, self._streams, self.call_later)
-            self._epoll.register(network.wire.copies, IN)
+            self._epoll.register(network.wire.fileno(), IN)
         self._next_turn: asyncio.Handle | None = None
         self._crashed: asyncio.Future[None] = self._loop.create_future()
 

@@ -50,7 +50,7 @@ class Handshakes:
     def __init__(self, wire: Wire, dialer: Dialer, call_later: CallLater) -> None:
         self.are_listeners_shared = False
         """Whether another proxy accepts from them too; see `share_listeners`."""
-        self.fd = wire.copies.fileno()
+        self.fd = wire.fileno()
         """The descriptor that is readable when `read_syns` has work."""
         self._judge: Judge | None = None
         self._wire = wire
@@ -243,4 +243,4 @@ class Handshakes:
         ports = () if self.are_listeners_shared else self._listener_counts
         if is_for_one_port and len(ports) > syn_filters.PORTS_MAX + 1:
             return  # the SYNs to all ports are copied, before and after this change
-        syn_filters.copy_new_syns(self._wire.copies, ports, self._exempt)
+        self._wire.copy_syns(ports, self._exempt)

@@ -16,7 +16,7 @@ import errno
 import random
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
@@ -30,7 +30,7 @@ from ..core.table import UDP, Backend, Front, Origin, Route
 from ..network.port_rules import PortRules
 from .datagrams import Datagrams
 from .engine import Engine
-from .sockets import Place, is_local_address
+from .sockets import Place
 
 if TYPE_CHECKING:
     from .health_checks import HealthChecks
@@ -145,6 +145,18 @@ class Listeners:
         """Apply a change of the node faults to the UDP flows."""
         self._datagrams.review_cuts()
 
+    def move_to_node_networks(self, node_ips: Collection[str]) -> None:
+        """Reopen the sockets of nodes whose own networks were created, replaced or removed."""
+        for front in self._balancers:
+            if front.address not in node_ips and self.routes[front].node_ip not in node_ips:
+                continue
+            places = self._engine.network.route_places(self.routes[front])
+            closers = self._socket_closers.get(front, {})
+            for place in closers.keys() - places:
+                closers.pop(place)()
+            self._open_front(front)
+        self._retry_later()
+
     def freeze(self) -> None:
         """Stop retrying the frontends that could not be bound, and leave rules to the successor."""
         self._bind_errors.clear()
@@ -180,7 +192,12 @@ class Listeners:
         """Return a key that is equal for routes that can share their sockets."""
         if route is None:
             return None
-        return self._needs_listener(route), route.origin, route.local_endpoints is None
+        return (
+            self._needs_listener(route),
+            route.origin,
+            route.local_endpoints is None,
+            route.node_ip,
+        )
 
     def _new_balancer(self, route: Route) -> Balancer:
         service_port = (route.service, route.pod_uid, route.port_name, route.front.protocol)
@@ -225,7 +242,7 @@ class Listeners:
     def _open_front(self, front: Front) -> None:
         """Open the sockets that a frontend lacks; on failure, note it for a retry."""
         try:
-            for place in self._engine.network.places(front):
+            for place in self._engine.network.route_places(self.routes[front]):
                 if place not in self._socket_closers.get(front, ()):
                     self._listen(self.routes[front], place)
         except OSError as error:
@@ -267,7 +284,7 @@ class Listeners:
     def _intercept(self, route: Route, sock: socket.socket) -> None:
         """If a route's address is not local, redirect its port to the socket. Raises OSError."""
         # A CLUSTER address belongs to the Service network or a node, so it is or will be local.
-        if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
+        if route.origin is Origin.CLUSTER or self._engine.network.is_local(route.front.address):
             return
         if route.origin is Origin.HOST:  # the user has said that this machine has the address
             raise OSError(errno.EADDRNOTAVAIL, "this machine does not have the address")

@@ -34,7 +34,7 @@ from .engine import Engine
 from .listeners import Listeners
 from .packets import Syn
 from .sockets import Network, Place
-from .wire import Wire, host_socket, original_destination
+from .wire import host_socket, original_destination
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
@@ -50,9 +50,10 @@ class BothNetworks(Network):
     """The host's network and the pod network."""
 
     def __init__(self, rootless: RootlessNetwork, bound: Bound) -> None:
-        super().__init__(
-            ClientAddresses(rootless.pods, is_host=lambda ip: not _is_pod(rootless, ip)), bound
+        clients = ClientAddresses(
+            rootless.pods, is_host=lambda ip: not _is_on_bridge(rootless, ip), nodes=rootless.nodes
         )
+        super().__init__(clients, bound)
         self.nftables: Nftables = Nftables(self._netfilter_socket)
         self._rootless = rootless
         self._spare_sockets: dict[int, list[socket.socket]] = {}
@@ -67,8 +68,11 @@ class BothNetworks(Network):
     def places(self, front: Front) -> list[Place]:
         """Return where to listen for a frontend: in both networks if it is a cluster IP.
 
-        So does a UDP port of a node, because the egress relay carries only TCP.
+        So does a port of a node that has its own network. Any other node's port does only for UDP,
+        because the egress relay carries TCP.
         """
+        if in_node := self._node_place(front.address, front.address, front.port):
+            return [in_node, Place(front.address, front.port)]
         address = IPv4Address(front.address)
         for_pods = Place(front.address, front.port, self._pod_network_socket)
         if address in self._rootless.services or address in self._rootless.host_services:
@@ -78,14 +82,11 @@ class BothNetworks(Network):
             return [for_pods, *super().places(front)]
         return super().places(front)
 
-    def open_wire(self) -> Wire:
-        return Wire(self._wire_socket)
-
     def is_on_wire(self, backend_ip: str) -> bool:
         return self.wire is not None and self._rootless.has(backend_ip)
 
     def is_wire_at(self, place: Place) -> bool:
-        return self.wire is not None and place.create is not host_socket
+        return super().is_wire_at(place) and place.create is not host_socket
 
     def _wire_socket(self, kind: int, protocol: int) -> socket.socket:
         if not protocol:
@@ -114,7 +115,11 @@ class BothNetworks(Network):
                 self.nftables.commit(firewall.no_ping_chain(TABLE, self._rootless.services))
             # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
-                self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))
+                self.nftables.commit(
+                    firewall.nat(
+                        self._rootless.pods, (), keeps_clients=True, nodes=self._rootless.nodes
+                    )
+                )
         except OSError as error:
             log.error(
                 "pods cannot reach nodes or other machines",
@@ -140,21 +145,18 @@ class BothNetworks(Network):
         return own_balancer or Balancer(route, Load(), Outliers(), _RNG, is_strict=is_strict)
 
 
-def _is_pod(rootless: RootlessNetwork, address: str) -> bool:
-    return rootless.has(address) and IPv4Address(address) in rootless.pods
+def _is_on_bridge(rootless: RootlessNetwork, address: str) -> bool:
+    """Return whether an address is a pod's, or that of a node with its own network."""
+    ranges = filter(None, (rootless.pods, rootless.nodes))
+    return rootless.has(address) and any(IPv4Address(address) in cidr for cidr in ranges)
 
 
 def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
     """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
     # A rule is a sequence of nftables expressions, joined with `+`: its matches, then its action.
     to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
-    # Nodes have the same host number in each /24 of the pod network, so one mask matches them all.
-    # For 10.244.0.0/16 it is 255.255.0.255, which matches 10.244.*.1.
-    node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
-    first_node = rootless.pods.network_address + NODE_HOST_NUMBER
-    is_for_node = nft.destination() + nft.masked(node_mask.packed) + nft.compare(first_node.packed)
     rules = [
-        is_for_node + to_proxy,
+        *_node_rules(rootless, to_proxy),
         nft.destination() + nft.within(rootless.pods) + nft.verdict(nft.ACCEPT),
         nft.destination() + nft.within(rootless.services) + nft.verdict(nft.ACCEPT),
         nft.destination() + nft.within(rootless.host_services) + nft.verdict(nft.ACCEPT),
@@ -166,3 +168,19 @@ def _dnat_table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Mess
         rules.append(nft.protocol(socket.IPPROTO_UDP) + is_dns + to_dns)
     chain = nft.base_chain(TABLE, "prerouting", "nat", nft.PREROUTING, nft.PRIORITY_DNAT, rules)
     return [*nft.empty_table(TABLE), *chain, *firewall.relay_chain(TABLE)]
+
+
+def _node_rules(rootless: RootlessNetwork, to_proxy: bytes) -> list[bytes]:
+    """Return the rules that relay to the bridge's own addresses, which stand for the host."""
+    if rootless.nodes is not None:  # the nodes are on the bridge, and only the gateway is the host
+        gateway = rootless.nodes.network_address + NODE_HOST_NUMBER
+        return [
+            nft.destination() + nft.compare(gateway.packed) + to_proxy,
+            nft.destination() + nft.within(rootless.nodes) + nft.verdict(nft.ACCEPT),
+        ]
+    # Nodes have the same host number in each /24 of the pod network, so one mask matches them all.
+    # For 10.244.0.0/16 it is 255.255.0.255, which matches 10.244.*.1.
+    node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
+    first_node = rootless.pods.network_address + NODE_HOST_NUMBER
+    is_for_node = nft.destination() + nft.masked(node_mask.packed) + nft.compare(first_node.packed)
+    return [is_for_node + to_proxy]

@@ -8,17 +8,21 @@ cluster. It may belong in another network namespace (`rootless.BothNetworks`), n
 import socket
 from collections.abc import Callable, Collection
 from ipaddress import IPv4Address, IPv4Network
-from typing import NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
 from pybernetes.linux import high_ports
 from pybernetes.linux.sockets import IP_FREEBIND
 
-from ..core.table import TCP, Backend, Front
+from ..core.balancer import Balancer
+from ..core.table import LOOPBACK, TCP, Backend, Front, Route
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
 from .bound import Bound, Key
 from .cuts import Judge
 from .wire import Wire, host_socket
+
+if TYPE_CHECKING:
+    from .node_networks import NodeSockets
 
 BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
@@ -42,10 +46,19 @@ class Place(NamedTuple):
     address: str
     port: int
     create: CreateSocket = host_socket
+    node_ip: str = ""
+    """The node in whose own network the place is; empty in any other namespace."""
+
+    @property
+    def is_node_loopback(self) -> bool:
+        """Whether this is on a node's 127.0.0.1, which the wire cannot tell from the host's."""
+        return bool(self.node_ip) and self.address == LOOPBACK
 
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
         """Return the key that identifies the socket in a handover to the next proxy."""
-        return Key(int(kind), self.address, self.port, self.create is host_socket)
+        # Each node has its own 127.0.0.1.
+        address = f"{self.address}%{self.node_ip}" if self.node_ip else self.address
+        return Key(int(kind), address, self.port, self.create is host_socket)
 
 
 class Chooser(Protocol):
@@ -90,6 +103,8 @@ class Network:
         """The eBPF socket steering; set only if the proxy may load eBPF programs."""
         self.wire: Wire | None = None
         """Access to the pod network's packets; None if pods have none, or the host forbids it."""
+        self.nodes: NodeSockets | None = None
+        """The nodes' own networks; None if nodes share the host's."""
         self.allows: PolicyCheck | None = None
         """The NetworkPolicy check; set only while the cluster has policies."""
         self.judge: Judge | None = None
@@ -139,7 +154,25 @@ class Network:
 
     def open_wire(self) -> Wire:
         """Return a new `Wire` for the pod network. Raises OSError."""
-        return Wire()
+        if self.nodes is None:
+            return Wire(self._wire_socket)
+        return self.nodes.open_wire(self._wire_socket)
+
+    def _wire_socket(self, kind: int, protocol: int) -> socket.socket:
+        return host_socket(kind, protocol)
+
+    def is_local(self, address: str) -> bool:
+        """Return whether an address belongs to this machine, or to the network of a node on it."""
+        is_node_ip = self.nodes is not None and self.nodes.networks.is_node_ip(address)
+        return is_node_ip or is_local_address(address)
+
+    def source_ip(self, balancer: Balancer, client_ip: str) -> str:
+        """Return the address that a client's backend should see; "" for the host's own."""
+        if not balancer.masquerades:
+            return client_ip
+        front_ip = balancer.route.front.address
+        has_own_network = self.nodes is not None and self.nodes.creator(front_ip) is not None
+        return front_ip if has_own_network else ""
 
     def is_on_wire(self, backend_ip: str) -> bool:
         """Return whether the wire reaches the connections to a backend."""
@@ -147,7 +180,7 @@ class Network:
 
     def is_wire_at(self, place: Place) -> bool:
         """Return whether the wire sees the packets to a listener."""
-        return self.wire is not None
+        return self.wire is not None and not place.is_node_loopback
 
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
         """Like `socket_for`, but let the backend see `client_ip`, if given and if possible."""
@@ -172,26 +205,48 @@ class Network:
                 if inherited.getsockname() == (place.address, place.port):
                     return inherited
                 inherited.close()  # the previous proxy used eBPF steering, but this one does not
-            return listening_socket(*place, prepare=prepare)
+            return listening_socket(place.address, place.port, place.create, prepare=prepare)
 
         return self.bound.claim(place.key(), reuse_or_create)
 
     def listen_directly(self, place: Place) -> socket.socket:
         """Like `listen`, but always bind the port, without eBPF steering. Raises OSError."""
         return self.bound.claim(
-            place.key(), lambda inherited: inherited or listening_socket(*place)
+            place.key(),
+            lambda inherited: (
+                inherited or listening_socket(place.address, place.port, place.create)
+            ),
         )
 
     def listen_for_datagrams(self, place: Place, receive_bytes: int) -> socket.socket:
         """Return a non-blocking UDP socket. Raises OSError."""
         return self.bound.claim(
             place.key(socket.SOCK_DGRAM),
-            lambda inherited: inherited or datagram_socket(*place, receive_bytes=receive_bytes),
+            lambda inherited: (
+                inherited
+                or datagram_socket(
+                    place.address, place.port, place.create, receive_bytes=receive_bytes
+                )
+            ),
         )
 
     def places(self, front: Front) -> list[Place]:
         """Return the addresses to listen on for a frontend; pods connect to the first."""
-        return [Place(front.address, front.port)]
+        in_node = self._node_place(front.address, front.address, front.port)
+        return [in_node or Place(front.address, front.port)]
+
+    def route_places(self, route: Route) -> list[Place]:
+        """Return the places of a route's frontend, and its place on its node's own 127.0.0.1."""
+        places = self.places(route.front)
+        if on_loopback := self._node_place(route.node_ip, LOOPBACK, route.front.port):
+            places.append(on_loopback)
+        # Listening stops at the first failure, and it is the host that may refuse a port.
+        return sorted(places, key=lambda place: not place.node_ip)
+
+    def _node_place(self, node_ip: str, address: str, port: int) -> Place | None:
+        """Return a place in the own network of the node with this IP; None if there is none."""
+        create = None if self.nodes is None else self.nodes.creator(node_ip)
+        return None if create is None else Place(address, port, create, node_ip)
 
 
 class HighPorts(Network):

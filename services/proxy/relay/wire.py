@@ -10,7 +10,7 @@ import socket
 import struct
 import sys
 import termios
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, suppress
 from typing import Final
 
@@ -23,6 +23,9 @@ from .packets import Address, Syn
 RECEIVE_BYTES: Final = 4 << 20
 """The queue of copied SYNs, which holds about 10,000. Clients resend those that do not fit."""
 SELF_TEST_TIMEOUT_S: Final = 2.0
+
+_SOURCE_ADDRESS: Final = slice(12, 16)
+"""A field of the IP header."""
 
 _SO_RCVBUFFORCE: Final = 33
 _SO_ORIGINAL_DST: Final = 80
@@ -56,12 +59,7 @@ class Wire:
         """Open the sockets, and try them out. Raises OSError if the host does not allow that."""
         self._create = create
         with ExitStack() as cleanup:
-            self.copies = cleanup.enter_context(create(socket.SOCK_RAW, socket.IPPROTO_TCP))
-            self._sender = cleanup.enter_context(create(socket.SOCK_RAW, socket.IPPROTO_RAW))
-            try:
-                self.copies.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, RECEIVE_BYTES)
-            except PermissionError:  # only root may exceed net.core.rmem_max
-                self.copies.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
+            self.copies, self._sender = map(cleanup.enter_context, open_raw_sockets(create))
             self._hold_one_connection()
             syn_filters.copy_new_syns(self.copies, ports=(), exempt=())
             cleanup.pop_all()
@@ -71,27 +69,31 @@ class Wire:
         self.copies.close()
         self._sender.close()
 
+    def fileno(self) -> int:
+        """Return the descriptor that is readable while `syns` has any."""
+        return self.copies.fileno()
+
+    def copy_syns(self, ports: Collection[int], exempt: Collection[Address]) -> None:
+        """From now on, copy the new SYNs to these ports, except those to the `exempt` addresses."""
+        syn_filters.copy_new_syns(self.copies, ports, exempt)
+
     def syns(self, count_max: int) -> Iterator[Syn]:
         """Yield the copied SYNs that are waiting."""
-        for _ in range(count_max):
-            try:
-                packet = self.copies.recv(packets.HEADERS_BYTES_MAX)
-            except BlockingIOError:
-                return
-            if syn := packets.parse_syn(packet):
-                yield syn
+        return read_syns(self.copies, count_max)
 
     def release(self, syn: Syn) -> None:
         """Pass a held SYN to its listener."""
         # The address chooses only the route. An external IP has none that leads to this host.
-        self.send(packets.released(syn), LOOPBACK)
+        _send(self._sender_at(syn.server[0]), packets.released(syn), LOOPBACK)
 
     def send(self, packet: bytes, destination_ip: str) -> None:
         """Send an IP packet. Like any packet, it may be lost."""
-        try:
-            self._sender.sendto(packet, (destination_ip, 0))
-        except OSError as error:
-            log.debug("packet dropped", destination=destination_ip, error=str(error))
+        source_ip = socket.inet_ntoa(packet[_SOURCE_ADDRESS])
+        _send(self._sender_at(source_ip), packet, destination_ip)
+
+    def _sender_at(self, local_ip: str) -> socket.socket:
+        """Return the sending socket of the network namespace that has this address."""
+        return self._sender
 
     def probe(self, sock: socket.socket, *, is_repeat: bool = False) -> None:
         """Make the remote end of a connection send an ACK. Raises OSError if it has ended.
@@ -133,12 +135,12 @@ class Wire:
             server = listener.getsockname()
             syn_filters.copy_new_syns(self.copies, ports=[server[1]], exempt=())
             # Until now, the raw socket has received every TCP packet.
-            for _ in self.syns(sys.maxsize):
+            for _ in read_syns(self.copies, sys.maxsize):
                 pass
             with suppress(BlockingIOError):  # the connect is under way
                 client.connect(server)
             self.copies.settimeout(SELF_TEST_TIMEOUT_S)
-            syn = next(syn for syn in self.syns(sys.maxsize) if syn.server == server)
+            syn = next(syn for syn in read_syns(self.copies, sys.maxsize) if syn.server == server)
             self.copies.setblocking(False)
             listener.setblocking(False)
             try:
@@ -149,6 +151,37 @@ class Wire:
                 raise OSError(errno.EOPNOTSUPP, "the kernel ignores socket filters")
             listener.settimeout(SELF_TEST_TIMEOUT_S)
             self.probe(cleanup.enter_context(listener.accept()[0]))
+
+
+def open_raw_sockets(create: CreateAnySocket) -> tuple[socket.socket, socket.socket]:
+    """Return a socket that receives copies of TCP packets, and one that sends. Raises OSError."""
+    with ExitStack() as cleanup:
+        copies = cleanup.enter_context(create(socket.SOCK_RAW, socket.IPPROTO_TCP))
+        sender = cleanup.enter_context(create(socket.SOCK_RAW, socket.IPPROTO_RAW))
+        try:
+            copies.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, RECEIVE_BYTES)
+        except PermissionError:  # only root may exceed net.core.rmem_max
+            copies.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
+        cleanup.pop_all()
+    return copies, sender
+
+
+def read_syns(copies: socket.socket, count_max: int) -> Iterator[Syn]:
+    """Yield the SYNs that are waiting in a raw socket."""
+    for _ in range(count_max):
+        try:
+            packet = copies.recv(packets.HEADERS_BYTES_MAX)
+        except BlockingIOError:
+            return
+        if syn := packets.parse_syn(packet):
+            yield syn
+
+
+def _send(sender: socket.socket, packet: bytes, destination_ip: str) -> None:
+    try:
+        sender.sendto(packet, (destination_ip, 0))
+    except OSError as error:
+        log.debug("packet dropped", destination=destination_ip, error=str(error))
 
 
 def original_destination(sock: socket.socket) -> Address:

@@ -71,6 +71,9 @@ BY_SERVICE = "proxy-service"
 Refused = Callable[[Refusal], None]
 """Reports a route that a Service or pod has requested, but that cannot be served."""
 
+IsLocal = Callable[[str], bool]
+"""Returns whether a node's IP is on this machine."""
+
 log = get_logger("follower")
 
 
@@ -92,6 +95,7 @@ class Follower:
         syncs: Syncs,
         *,
         lags: bool = False,
+        is_local: IsLocal = is_local_address,
     ) -> None:
         """With `lags`, Services' routes change as late as kube-proxy's. DNS never lags."""
         self.synced = asyncio.Event()
@@ -104,7 +108,8 @@ class Follower:
         self._nodes: Informer[Node] = informers.of(Node, label_selector=NOT_SIMULATED)
         self._compiler = compiler
         self._zone = zone
-        self._host_address_override = _read_host_address()
+        self._host_address_override = _read_host_address() or compiler.networks.gateway_ip
+        self._is_local = is_local
         self._report_refusal = refused
         self._data_dir = data_dir
         self._served_entries: dict[Key, Entry] = {}
@@ -248,7 +253,9 @@ class Follower:
 
         `pybernetes up` can add a node's address to this machine without any change to the Node.
         """
-        return any(claims not in self._synced_claims for claims in local_claims([node]))
+        return any(
+            claims not in self._synced_claims for claims in local_claims([node], self._is_local)
+        )
 
     def _observe(self) -> Update:
         """Read the dirty objects from the caches, and mark them as clean."""
@@ -258,8 +265,8 @@ class Follower:
         self._are_nodes_dirty = False
         nodes = None
         if are_nodes_dirty:
-            self._synced_claims = list(local_claims(self._nodes.list()))
-            nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods)
+            self._synced_claims = list(local_claims(self._nodes.list(), self._is_local))
+            nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods, self._is_local)
         return Update(tuple(map(self._read_entry, dirty)), nodes)
 
     def _read_entry(self, key: Key) -> Entry:
@@ -324,11 +331,11 @@ def _service_keys_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
     return [(endpoint_slice.metadata.namespace, name)] if name else []
 
 
-def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
+def _observe_nodes(nodes: list[Node], pods: IPv4Network, is_local: IsLocal) -> Observed:
     infos = {node.metadata.name: _node_info(node) for node in nodes}
     return Observed(
         nodes={name: info for name, info in infos.items() if info.address},
-        host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
+        host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods), is_local)),
         machine=machine_ips(nodes),
     )
 
@@ -365,13 +372,15 @@ def machine_ips(nodes: Iterable[Node]) -> tuple[str, ...]:
     return (LOOPBACK, *(ip for ip in external_ips if is_local_address(ip)))
 
 
-def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
+def local_claims(
+    nodes: Iterable[Node], is_local: IsLocal = is_local_address
+) -> Iterator[NodeClaims]:
     """Yield the host ports of this machine's nodes, the oldest node's first."""
     claiming = [node for node in nodes if host_ports.ANNOTATION in node.metadata.annotations]
     addresses = node_addresses(claiming)
     for node in sorted(claiming, key=_creation_order):
         address = addresses.get(node.metadata.name)
-        if address is not None and is_local_address(address):
+        if address is not None and is_local(address):
             text = node.metadata.annotations[host_ports.ANNOTATION]
             yield NodeClaims(address, host_ports.decode(text))
 

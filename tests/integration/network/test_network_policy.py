@@ -17,9 +17,9 @@ from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import policy_table
 from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.linux.node_networks import socket_inside
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.operations import faults
-from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.testbed import accounts
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app

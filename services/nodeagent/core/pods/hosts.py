@@ -80,5 +80,21 @@ def hosts(pod: Pod, name: Name, ip: str, node_hosts: str, *, shares_network: boo
     return text + "".join("\t".join((alias.ip, *alias.hostnames)) + "\n" for alias in aliases)
 
 
+def node_hostname(node_name: str) -> str:
+    """Return the hostname of a node's hostNetwork pods."""
+    return _truncate(node_name)
+
+
+def with_node_names(machine_hosts: str, hostname: str, node_ip: str, gateway_ip: str) -> str:
+    """Return the /etc/hosts of a node that has its own hostname: the machine's, and that name.
+
+    A node with its own network reaches the host at `gateway_ip`, which is otherwise empty.
+    """
+    text = machine_hosts.removesuffix("\n") + f"\n{node_ip}\t{hostname}\n"
+    if gateway_ip:
+        text += "".join(f"{gateway_ip}\t{name}\n" for name in HOST_NAMES)
+    return text
+
+
 def _truncate(name: str) -> str:
     return name if len(name) <= HOSTNAME_MAX else name[:HOSTNAME_MAX].rstrip("-.")

@@ -56,15 +56,26 @@ def parse(text: str) -> Resolver:
     return Resolver(tuple(servers), searches, options)
 
 
-def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str) -> ResolverResult:
+def resolver_of(
+    pod: Pod,
+    node: Resolver,
+    dns_address: str,
+    cluster_domain: str,
+    *,
+    has_node_network: bool = False,
+) -> ResolverResult:
     """Return a pod's resolver settings; `node` holds those of the host.
+
+    With `has_node_network`, not even a hostNetwork pod has the host's loopback.
 
     Kubernetes: `GetPodDNS`.
     """
     policy = pod.spec.dns_policy or "ClusterFirst"
+    if pod.spec.host_network and policy == "ClusterFirst":
+        policy = "Default"
     if policy == "None":
         base = Resolver()
-    elif pod.spec.host_network and policy in ("Default", "ClusterFirst"):
+    elif policy == "Default" and pod.spec.host_network and not has_node_network:
         base = node
     elif policy == "Default":
         base = node._replace(servers=_reachable_servers(node.servers, dns_address))

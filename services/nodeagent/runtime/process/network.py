@@ -53,6 +53,10 @@ class Attachment(NamedTuple):
     """The end of the veth pair that is on the bridge; the pod's end is eth0."""
     machine_ip: str = ""
     """The host's address in a multi-machine cluster; otherwise empty."""
+    neighbors: IPv4Network | None = None
+    """In a rootless cluster, the bridge's other range: the nodes' for a pod, and the reverse."""
+    is_node: bool = False
+    """Whether the namespace is a node's, which keeps the kernel's default sysctls."""
 
 
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
@@ -124,6 +128,12 @@ def create_namespace(attachment: Attachment) -> None:
     in_own_thread(_create, attachment)
 
 
+def share_namespace(source: Path, path: Path) -> None:
+    """Mount the namespace at `source` at `path` too; `remove_namespace` undoes that."""
+    path.touch()
+    mounting.mount(str(source), path, flags=mounting.MS.BIND)
+
+
 def join_namespace(attachment: Attachment) -> None:
     """Attach an existing network namespace to the bridge.
 
@@ -186,7 +196,8 @@ def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
-        set_default_sysctls()
+        if not attachment.is_node:
+            set_default_sysctls()
         _connect(outside, attachment)
 
 
@@ -231,7 +242,7 @@ def _connect(outside: Netlink, attachment: Attachment) -> None:
     between the machines. So with a `machine_ip`, the pod's routes get a smaller MTU. The
     interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
-    namespace_path, pod_address, gateway, bridge, interface, machine_ip = attachment
+    namespace_path, pod_address, gateway, bridge, interface, machine_ip, neighbors, _ = attachment
     underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
     with namespace_path.open() as namespace:
         mac = POD_MAC_PREFIX + pod_address.ip.packed
@@ -248,6 +259,8 @@ def _connect(outside: Netlink, attachment: Attachment) -> None:
         if gateway not in pod_address.network:
             inside.add_link_route(index, IPv4Network(gateway))
             outside.add_link_route(_index_of(outside, bridge), pod_address.network)
+        if neighbors is not None and neighbors != pod_address.network:
+            inside.add_link_route(index, neighbors)
         # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough
         # for both. Other packets only have to fit the underlay.
         if underlay_mtu and underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:

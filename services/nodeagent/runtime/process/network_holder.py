@@ -26,8 +26,8 @@ from pybernetes.linux import namespaces, users
 from pybernetes.linux import rootless_network as protocol
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.node_networks import socket_inside
 
-from ..localhost import socket_inside
 from . import network
 
 BACKLOG = 1_024
@@ -40,10 +40,10 @@ class Forbidden(Exception):
     """The kernel does not allow the namespaces; the text names the cause."""
 
 
-def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> socket.socket:
+def create(directory: Path, bridge: str, gateway: IPv4Interface, services: str) -> socket.socket:
     """Enter new namespaces and set them up; return the socket for `serve`.
 
-    `node` is the node's address on the bridge, and `services` is the Service CIDR. The calling
+    `gateway` is the first address of the bridge, and `services` is the Service CIDR. The calling
     process must be single-threaded. Raises Forbidden, OSError.
     """
     if restriction := restrictions.restriction(network=True):
@@ -51,7 +51,7 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     _run_step("cannot create a user namespace", users.enter_own)
     kinds = namespaces.NET | namespaces.MOUNT
     _run_step("cannot create a network namespace", lambda: namespaces.unshare(kinds))
-    _run_step("cannot set up the pod network", lambda: _set_up(bridge, node, services))
+    _run_step("cannot set up the pod network", lambda: _set_up(bridge, gateway, services))
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     (directory / protocol.SOCKET).unlink(missing_ok=True)
     with protocol.socket_path(directory) as path:
@@ -68,12 +68,12 @@ def _run_step(operation: str, work: Callable[[], object]) -> None:
         raise Forbidden(f"{operation}: {os.strerror(error.errno or errno.EPERM)}") from error
 
 
-def _set_up(bridge: str, node: IPv4Interface, services: str) -> None:
+def _set_up(bridge: str, gateway: IPv4Interface, services: str) -> None:
     with Netlink() as links:
         network.route_loopback_addresses(links)  # a rootless cluster's addresses are in 127/8
         for cidr in {services, on_loopback(services)}:
             links.own_network(IPv4Network(cidr))  # makes every Service IP a local address
-    network.ensure_bridge(bridge, node, is_on_host=False)
+    network.ensure_bridge(bridge, gateway, is_on_host=False)
 
 
 def serve(listener: socket.socket, bridge: str) -> NoReturn:
@@ -107,6 +107,8 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
             return [socket.socket(family, kind, number) for _ in range(request["count"])]
         case {"verb": "pod_socket", "path": path, "family": family}:
             return [socket_inside(Path(path), family)]
+        case {"verb": "node_socket", "path": path, "family": family, "kind": kind}:
+            return [socket_inside(Path(path), family, kind, request["protocol"])]
     with _links_lock:
         _change_links(request, bridge)
     return []
@@ -120,14 +122,20 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
             network.remove_namespace(Path(path), interface)  # clear any earlier attempt
+            neighbors = request.get("neighbors")
             attachment = network.Attachment(
                 namespace_path=Path(path),
                 pod_address=IPv4Interface(address),
                 gateway=IPv4Address(request["gateway"]),
                 bridge=bridge,
                 interface=interface,
+                neighbors=IPv4Network(neighbors) if neighbors else None,
+                is_node=request.get("is_node", False),
             )
             network.create_namespace(attachment)
+        case {"verb": "share_node", "source": source, "path": path}:
+            network.remove_namespace(Path(path), interface="")  # clear any earlier attempt
+            network.share_namespace(Path(source), Path(path))
         case {"verb": "remove_pod", "path": path, "interface": interface}:
             network.remove_namespace(Path(path), interface)
         case _:  # an unknown verb comes from a newer release than this process runs

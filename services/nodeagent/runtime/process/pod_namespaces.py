@@ -6,6 +6,8 @@ What a pod gets depends on the node:
 - In a rootless cluster with a pod network, the *holder* process creates the network namespace
   (`network_holder.py`). An agent inside the cluster's user namespace adds the IPC and PID ones.
 - On any other rootless node, pods get no namespaces, and share the host's network.
+
+A hostNetwork pod gets the node's own network namespace if there is one (`node_network.py`).
 """
 
 import asyncio
@@ -23,6 +25,7 @@ from ...config import Config
 from ..protocol import SandboxConfig, StartError
 from . import network, rootless
 from .files import PodFiles
+from .node_network import NodeNetwork
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls
 
 
@@ -36,6 +39,18 @@ class PodNamespaces:
         self._is_root = not config.is_rootless
         self._may_mount = self._is_root or user_namespace.is_inside()
         self._network_lock = asyncio.Lock()
+        self.node_network = NodeNetwork.find(config, holder)
+
+    async def connect_node(self) -> None:
+        """Give the node its address, on the bridge or in its own network. Raises OSError."""
+        config = self._config
+        if self.node_network is not None:
+            await in_thread(self.node_network.ensure)
+        elif self._is_root:
+            address = network.with_prefix_of(config.node_ip, config.cluster_cidr)
+            await in_thread(network.ensure_bridge, config.bridge, address)
+        elif self._holder is not None:
+            await in_thread(rootless.add_node, self._holder, config)
 
     async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
         """Create a pod's namespaces, replacing any old ones. Raises StartError.
@@ -53,6 +68,8 @@ class PodNamespaces:
                 record = await in_thread(
                     rootless.add_pod, self._holder, self._config, files, pod.ip
                 )
+            if self.node_network is not None and pod.host_network:
+                record |= await in_thread(self.node_network.share, files.netns)
             if self._may_mount and not pod.host_ipc:
                 await in_thread(create_shared, files)  # the IPC namespace and /dev/shm
                 record |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
@@ -88,7 +105,7 @@ class PodNamespaces:
             attachment = network.Attachment(
                 namespace_path=files.netns,
                 pod_address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
-                gateway=IPv4Address(self._config.node_ip),
+                gateway=IPv4Address(self._config.pod_gateway),
                 bridge=self._config.bridge,
                 interface=interface,
                 machine_ip=self._config.external_ip,
@@ -114,3 +131,12 @@ class PodNamespaces:
         if pause_pids := files.pause_pids():
             shim_pid, _ = pause_pids  # the shim is the process that supervises the pause process
             await terminate(shim_pid, grace_s=0)
+
+
+def disconnect_node(config: Config) -> None:
+    """Undo `connect_node`. Blocks. A rootless node's address on the bridge ends with the holder."""
+    if config.node_networks is not None:
+        NodeNetwork(config, holder=None).remove()
+    elif not config.is_rootless and not config.keep_address:
+        address = network.with_prefix_of(config.node_ip, config.cluster_cidr)
+        network.remove_bridge(config.bridge, address)

@@ -43,10 +43,16 @@ def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> 
         "add_pod",
         path=path,
         address=str(with_prefix_of(ip, node.cluster_cidr)),
-        gateway=node.node_ip,
+        gateway=node.pod_gateway,
         interface=interface_of(files.path.name),
+        neighbors=holder.nodes and str(holder.nodes),
     )
-    process = f"/proc/{response['pid']}"
+    return namespaces_of(response["pid"], path)
+
+
+def namespaces_of(holder_pid: int, path: str) -> dict[str, object]:
+    """Return the fields of a sandbox whose network namespace the holder has mounted at `path`."""
+    process = f"/proc/{holder_pid}"
     return {"netns": f"{process}/root{path}", "cluster_userns": f"{process}/ns/user"}
 
 

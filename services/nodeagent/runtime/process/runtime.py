@@ -68,14 +68,14 @@ from ..protocol import (
     remove_pods,
 )
 from ..sandbox_files import ETC
-from . import network, rootless
+from . import rootless
 from .exit_watcher import ExitWatcher
 from .files import PodFiles, SandboxRecord, with_limits
 from .image_user import with_image_user
 from .images import LocalImages
 from .modes import mode_of, require_namespaces
 from .owners import adapt_owners
-from .pod_namespaces import PodNamespaces
+from .pod_namespaces import PodNamespaces, disconnect_node
 from .sandbox import unsupported_reason
 from .spec import forgiven_faults, spec_of
 
@@ -121,6 +121,8 @@ class ProcessRuntime(ContainerRuntime):
         """The layer locks of image volumes, by pod UID and volume name."""
         self._engine = Engine(self._pods_dir)
         self._namespaces = PodNamespaces(config, self._engine, self._holder)
+        self._node_network = self._namespaces.node_network
+        self.has_node_network = self._node_network is not None
         self._on_change: OnChange = lambda _uid: None
         self._has_reported_restriction = False
         self._exits = ExitWatcher(self._on_exit)
@@ -130,11 +132,7 @@ class ProcessRuntime(ContainerRuntime):
         self._on_change = on_change
         is_first_start = not self._pods_dir.exists()
         self._pods_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if self._is_root:
-            node = network.with_prefix_of(self._node_config.node_ip, self._node_config.cluster_cidr)
-            await in_thread(network.ensure_bridge, self._node_config.bridge, node)
-        elif self._holder is not None:
-            await in_thread(rootless.add_node, self._holder, self._node_config)
+        await self._namespaces.connect_node()
         await self._images.start()
         if self._images.store.layers.is_shared:
             self.image_folder = self._images.store.layers.path
@@ -431,6 +429,9 @@ class ProcessRuntime(ContainerRuntime):
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
+        if self._node_network is not None:  # as the kubelet's, which runs in that network
+            family = socket.AF_INET6 if ":" in host else socket.AF_INET
+            return await in_thread(self._node_network.socket, family)
         if self._high_ports and self._high_ports.real_host(host).startswith("127."):
             return high_ports.Socket(self._high_ports)
         if self._holder is None or not self._holder.has(host):
@@ -484,6 +485,4 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     """End all pods of this node, and remove its part of the network."""
     await kill_unfinished(config.data_dir.absolute() / "pods", _pause_pids)
     await end_pods(ProcessRuntime(config, clock))
-    if not config.is_rootless and not config.keep_address:
-        node = network.with_prefix_of(config.node_ip, config.cluster_cidr)
-        await in_thread(network.remove_bridge, config.bridge, node)
+    await in_thread(disconnect_node, config)

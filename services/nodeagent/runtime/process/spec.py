@@ -6,11 +6,12 @@ Without an image, the container runs on the host's file system.
 """
 
 import os
+import socket
 from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.engine.host import user_namespace
-from pybernetes.engine.spec import STANDARD_PATH, Mode, Mount, Spec
+from pybernetes.engine.spec import PLAIN, STANDARD_PATH, Mode, Mount, Spec
 from pybernetes.engine.stopping import number_of
 from pybernetes.machinery import diagnosed_messages
 from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
@@ -47,7 +48,9 @@ def spec_of(
     mounts = [mount for mount in config.mounts if mode.has_mounts or not is_dispensable(mount)]
     dns_texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
     dns_files = {path: text for path, text in dns_texts.items() if text}
-    env = {"HOSTNAME": sandbox["hostname"]}
+    # A plain process has no UTS namespace, so with hostNetwork it has the machine's name.
+    has_machine_name = mode == PLAIN and sandbox.get("host_network")
+    env = {"HOSTNAME": socket.gethostname() if has_machine_name else sandbox["hostname"]}
     if config.tty:
         env["TERM"] = "xterm"
     pause = sandbox.get("pause")  # the process that holds the pod's shared PID namespace, if any

@@ -146,9 +146,12 @@ def member(pod: Pod) -> Member | None:
     )
 
 
-def node_addresses(node: Node) -> tuple[str, ...]:
-    """Return the addresses from which a node and its proxy connect to pods."""
-    return tuple(filter(None, (node_ip(node), external_ip(node))))
+def node_addresses(node: Node, gateway_ip: str = "") -> tuple[str, ...]:
+    """Return the addresses from which a node and its proxy connect to pods.
+
+    If the node has its own network, the proxy and the host connect from `gateway_ip`.
+    """
+    return tuple(filter(None, (node_ip(node), external_ip(node), gateway_ip)))
 
 
 def gateway_fronts(service: Service) -> tuple[Front, ...] | None:

@@ -265,6 +265,7 @@ def _chains(pod_cidr: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     chains = {
         # The entry: pass a frontend's packets on, and check the client's egress for all others.
         "connection": [
+            _is_in_set(NODES, _SOURCE) + accept,  # no policy applies to a node
             _is_in_set(FRONTS, *front) + nft.verdict(GOTO, "service"),
             _is_in_set(LARGE_FRONTS, *front) + accept,
             nft.verdict(JUMP, "direct_egress"),

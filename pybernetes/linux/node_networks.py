@@ -1,0 +1,91 @@
+"""The network namespaces of a strict cluster's nodes, as the node agents and the proxy share them.
+
+Such a *node network* is a port of the pod bridge, and has the node's InternalIP. The host has only
+the *gateway* address on that bridge. An agent creates its node's network. It and the proxy stay in
+the host's namespace, and only open sockets inside.
+
+The cluster's directory has two files for each node. `IP.netns` is the mounted namespace. `IP.id` is
+written once the network is complete, and its content tells that network from its predecessors.
+"""
+
+import socket
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Final
+
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.uninterrupted import in_own_thread
+
+from . import namespaces
+from .rootless_network import NODE_HOST_NUMBER, RootlessNetwork
+
+PREFIX_BITS: Final = 16
+"""The size of the range that has the gateway and all InternalIPs."""
+ID_SUFFIX: Final = ".id"
+NAMESPACE_SUFFIX: Final = ".netns"
+
+
+@dataclass(frozen=True, slots=True)
+class NodeNetworks:
+    """The node networks of one cluster."""
+
+    directory: Path
+    gateway: IPv4Address
+    holder: RootlessNetwork | None = None
+    """The process that owns the namespaces of a rootless cluster."""
+
+    @property
+    def cidr(self) -> IPv4Network:
+        """The range of the gateway and the nodes. Unless the cluster is rootless, also of pods."""
+        return IPv4Network((self.gateway, PREFIX_BITS), strict=False)
+
+    def is_node_ip(self, text: str) -> bool:
+        """Return whether an IPv4 address is one that a node of this cluster has, or would have."""
+        address = IPv4Address(text)
+        is_first_of_subnet = address.packed[-1] == NODE_HOST_NUMBER
+        return is_first_of_subnet and address in self.cidr and address != self.gateway
+
+    def namespace_file(self, node_ip: str) -> Path:
+        """Return the file on which a node's namespace is mounted."""
+        return self.directory / f"{node_ip}{NAMESPACE_SUFFIX}"
+
+    def id_file(self, node_ip: str) -> Path:
+        """Return the file that identifies a node's complete network."""
+        return self.directory / f"{node_ip}{ID_SUFFIX}"
+
+    def ids(self) -> dict[str, str]:
+        """Return the ID of each network, by node IP. A reboot leaves IDs without namespaces."""
+        ids = {}
+        for file in self.directory.glob(f"*{ID_SUFFIX}"):
+            try:
+                ids[file.stem] = file.read_text()
+            except FileNotFoundError:  # the node is being removed
+                continue
+        return ids
+
+    def socket(
+        self, node_ip: str, kind: int, protocol: int = 0, family: int = socket.AF_INET
+    ) -> socket.socket:
+        """Return a non-blocking socket in a node's network. Blocks. Raises OSError."""
+        path = self.namespace_file(node_ip)
+        if self.holder is None:
+            return socket_inside(path, family, kind | socket.SOCK_NONBLOCK, protocol)
+        arguments = {"path": str(path), "family": family, "kind": kind, "protocol": protocol}
+        _, sockets = self.holder.call("node_socket", **arguments)
+        return sockets[0]
+
+
+def socket_inside(
+    namespace: Path, family: int, kind: int = socket.SOCK_STREAM, protocol: int = 0
+) -> socket.socket:
+    """Return a socket in a network namespace. Blocks. Raises OSError.
+
+    A socket stays in the namespace in which it was created. So a temporary thread enters the
+    namespace, creates the socket, and exits.
+    """
+
+    def enter_and_create() -> socket.socket:
+        namespaces.enter(namespace)
+        return socket.socket(family, kind, protocol)
+
+    return in_own_thread(enter_and_create)

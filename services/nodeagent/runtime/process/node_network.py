@@ -1,0 +1,117 @@
+"""Creates and removes the network namespace of a strict cluster's node.
+
+`pybernetes.linux.node_networks` describes these networks. One is connected like a pod's, and
+outlives the agent. Everything here blocks for milliseconds; the runtime calls it in a thread.
+"""
+
+import fcntl
+import os
+import socket
+from ipaddress import IPv4Address, IPv4Interface
+from pathlib import Path
+
+from pybernetes.component.ids import SystemIds
+from pybernetes.linux.files import replace_file
+from pybernetes.linux.node_networks import NAMESPACE_SUFFIX, PREFIX_BITS, NodeNetworks
+from pybernetes.linux.rootless_network import RootlessNetwork
+
+from ...boundaries import raise_if_exhausted
+from ...config import Config
+from . import network, rootless
+
+
+class NodeNetwork:
+    """The network of this agent's node."""
+
+    def __init__(self, config: Config, holder: RootlessNetwork | None) -> None:
+        assert config.node_networks is not None
+        self._config = config
+        self._holder = holder
+        self._networks = NodeNetworks(config.node_networks, IPv4Address(config.gateway_ip), holder)
+        self._namespace_file = self._networks.namespace_file(config.node_ip)
+        self._id_file = self._networks.id_file(config.node_ip)
+        self._interface = network.interface_of(f"{config.bridge}/{config.node_ip}")
+        self._gateway = IPv4Interface((config.gateway_ip, PREFIX_BITS))
+
+    @classmethod
+    def find(cls, config: Config, holder: RootlessNetwork | None) -> "NodeNetwork | None":
+        """Return None if the node uses the host's network, as a rootless one without a holder."""
+        can_create = holder is not None or not config.is_rootless
+        return cls(config, holder) if config.node_networks and can_create else None
+
+    def ensure(self) -> None:
+        """Create the bridge and the node's network, unless they are intact. Raises OSError."""
+        config = self._config
+        self._networks.directory.mkdir(parents=True, exist_ok=True)
+        if self._holder is None:  # a holder has created its bridge already
+            network.ensure_bridge(config.bridge, self._gateway)
+        if self._is_intact():
+            return
+        self._id_file.unlink(missing_ok=True)
+        address = IPv4Interface((config.node_ip, PREFIX_BITS))
+        if self._holder is None:
+            network.remove_namespace(self._namespace_file, self._interface)
+            attachment = network.Attachment(
+                namespace_path=self._namespace_file,
+                pod_address=address,
+                gateway=self._gateway.ip,
+                bridge=config.bridge,
+                interface=self._interface,
+                is_node=True,
+            )
+            network.create_namespace(attachment)
+        else:
+            self._holder.call(
+                "add_pod",
+                path=str(self._namespace_file),
+                address=str(address),
+                gateway=config.gateway_ip,
+                interface=self._interface,
+                neighbors=str(self._holder.pods),
+                is_node=True,
+            )
+        replace_file(self._id_file, SystemIds().uid().encode(), fsync=False)
+
+    def share(self, path: Path) -> dict[str, object]:
+        """Mount the namespace as a hostNetwork pod's; return its record fields. Raises OSError."""
+        if self._holder is None:
+            network.share_namespace(self._namespace_file, path)
+            return {"netns": str(path)}
+        real_path = os.path.realpath(path)
+        source = str(self._namespace_file)
+        response, _ = self._holder.call("share_node", source=source, path=real_path)
+        return rootless.namespaces_of(response["pid"], real_path)
+
+    def socket(self, family: int = socket.AF_INET) -> socket.socket:
+        """Return a non-blocking TCP socket in the node's network. Raises OSError."""
+        return self._networks.socket(self._config.node_ip, socket.SOCK_STREAM, family=family)
+
+    def _is_intact(self) -> bool:
+        if not self._id_file.exists():
+            return False
+        try:
+            self.socket().close()
+        except OSError as error:  # a reboot, or a new holder, has left only the files
+            raise_if_exhausted(error)
+            return False
+        return self._holder is not None or network.is_joined(self._interface)
+
+    def remove(self) -> None:
+        """Remove the node's network; with the cluster's last one, also the bridge on the host."""
+        config = self._config
+        self._id_file.unlink(missing_ok=True)
+        # A rootless node's link ends with its namespace, once the proxy has closed its sockets.
+        network.remove_namespace(
+            self._namespace_file, "" if config.is_rootless else self._interface
+        )
+        if config.is_rootless or config.keep_address:
+            return
+        directory = self._networks.directory
+        directory.mkdir(parents=True, exist_ok=True)
+        lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # all nodes are removed at the same time
+            if not any(directory.glob(f"*{NAMESPACE_SUFFIX}")):
+                network.remove_bridge(config.bridge, self._gateway)
+        finally:
+            os.close(lock)

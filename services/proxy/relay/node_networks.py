@@ -1,0 +1,114 @@
+"""The proxy in a cluster whose nodes have their own networks (`pybernetes.linux.node_networks`).
+
+A frontend at a node's IP listens inside that node's namespace. Its packets so pass the node's port
+of the bridge, and its port conflicts with those of the node's hostNetwork pods. Connections to
+backends still start in the bridge's namespace.
+
+Node agents create and remove the namespaces. `NodeSockets` follows them, and moves the listeners.
+"""
+
+import asyncio
+import errno
+import socket
+from collections.abc import Callable
+from contextlib import closing, suppress
+from functools import partial
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Final
+
+from pybernetes.linux.directory_watcher import DirectoryWatcher
+from pybernetes.linux.node_networks import NodeNetworks
+from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.logs import get_logger
+
+from ..core import firewall, nft
+from ..firewall.nftables import NETLINK_NETFILTER, Nftables
+from .node_wires import NodeWires
+from .sockets import CreateSocket
+from .wire import CreateAnySocket
+
+TABLE: Final = "pybernetes-relay"
+RETRY_S: Final = 1.0
+GONE_ERRNOS: Final = frozenset({errno.ENOENT, errno.EINVAL})
+"""The errors for a namespace that is no longer mounted, as after a reboot."""
+
+log = get_logger("node-networks")
+
+
+class NodeSockets:
+    """Creates sockets in the node networks that exist."""
+
+    def __init__(
+        self, directory: Path, gateway: IPv4Address, holder: RootlessNetwork | None
+    ) -> None:
+        self.networks = NodeNetworks(directory, gateway, holder)
+        self._wire: NodeWires | None = None
+        self._ids: dict[str, str] = {}
+        """The ID of each network at the last `refresh`, by node IP."""
+        self._creators: dict[str, CreateSocket] = {}
+        self._has_failed = False
+
+    def open_wire(self, create: CreateAnySocket) -> NodeWires:
+        """Return a wire that covers the networks which `refresh` finds. Raises OSError."""
+        self._wire = NodeWires(create)
+        return self._wire
+
+    def creator(self, address: str) -> CreateSocket | None:
+        """Return the source of sockets in the network of the node with this IP, if it has one."""
+        return self._creators.get(address)
+
+    async def run(self, on_change: Callable[[set[str]], None]) -> None:
+        """Until cancelled, call `on_change` with the IPs of networks that have come or gone."""
+        with closing(DirectoryWatcher(self.networks.directory)) as watcher:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(RETRY_S if self._has_failed else None):
+                        await watcher.changed()
+                if changed := self.refresh():
+                    on_change(changed)
+
+    def refresh(self) -> set[str]:
+        """Read which networks exist, and return the IPs of those that have changed."""
+        try:
+            ids = self.networks.ids()
+        except OSError as error:
+            self._record_failure(error)
+            return set()
+        changed = {node_ip for node_ip, _ in ids.items() ^ self._ids.items()}
+        self._ids = ids
+        self._has_failed = False
+        for node_ip in changed:
+            self._close(node_ip)
+        for node_ip in changed & ids.keys():
+            try:
+                self._open(node_ip)
+            except OSError as error:
+                self._close(node_ip)
+                if error.errno not in GONE_ERRNOS:
+                    del self._ids[node_ip]
+                    self._record_failure(error)
+        return changed
+
+    def _record_failure(self, error: OSError) -> None:
+        log.warning("cannot enter a node's network, will retry", error=str(error))
+        self._has_failed = True
+
+    def _open(self, node_ip: str) -> None:
+        """Prepare a node's network for listeners. Raises OSError."""
+        create = partial(self.networks.socket, node_ip)
+        create(socket.SOCK_DGRAM).close()  # fails unless the namespace is mounted
+        self._creators[node_ip] = create
+        if self._wire is None:
+            return
+        self._wire.add_node(node_ip, create)
+        nftables = Nftables(partial(create, socket.SOCK_RAW, NETLINK_NETFILTER, socket.AF_NETLINK))
+        try:
+            nftables.commit([*nft.empty_table(TABLE), *firewall.relay_chain(TABLE)])
+        except OSError as error:  # without nftables, the host's table is missing too
+            log.warning("node ports hide silent peers", node_ip=node_ip, error=str(error))
+
+    def _close(self, node_ip: str) -> None:
+        self._creators.pop(node_ip, None)
+        if self._wire is not None:
+            self._wire.remove_node(node_ip)
