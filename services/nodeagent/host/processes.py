@@ -9,6 +9,7 @@ Each thread gets its own SIGSTOP: a stopped tracer cannot pass one on to the oth
 """
 
 import os
+import re
 import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -28,6 +29,10 @@ POLL_S: Final = 0.002
 """The interval between scans. We must poll: only a process's parent is told that it stopped."""
 TGKILL: Final = {"x86_64": 234, "aarch64": 131, "riscv64": 131, "ppc64le": 250, "s390x": 241}
 """The number of tgkill(2), which signals one thread. Older C libraries have no function for it."""
+
+_STATUS_FIELDS: Final = re.compile(
+    r"\n(Name|State|PPid|TracerPid|VmSize|VmRSS|voluntary_ctxt_switches):\t(.*)"
+)
 
 Stopped = dict[int, str]
 """The start times of stopped processes by pid, in the order in which they were stopped."""
@@ -101,17 +106,39 @@ def stop(
         if time.monotonic() > deadline_s:
             what = _describe(running) or "new processes"
             raise TimeoutError(f"{what} did not stop within {SETTLE_S:g} s")
-        # A thread is signalled only once its parent process has stopped.
-        running_pids = {thread.pid for thread in running.values()}
-        to_signal = {
-            tid: thread.pid for tid, thread in running.items() if thread.parent not in running_pids
-        }
-        if new_pids := set(to_signal.values()) - stopped.keys():
-            stopped = stopped | {pid: start_time(pid) or "" for pid in new_pids}
-            record(stopped)
-        for tid, pid in to_signal.items():
-            _stop_thread(pid, tid)
-        time.sleep(POLL_S)
+        # Descend through the generations without a scan of all processes for each.
+        signalled: Threads = {}
+        while running and running.keys() != signalled.keys():
+            stopped = _stop_oldest_generation(running, stopped, record)
+            signalled = running
+            time.sleep(POLL_S)
+            threads = _read_again(threads, running)
+            running = _running_threads(threads)
+
+
+def _stop_oldest_generation(
+    running: Threads, stopped: Stopped, record: Callable[[Stopped], None]
+) -> Stopped:
+    """Signal the threads whose parent process does not run; return all stopped processes."""
+    running_pids = {thread.pid for thread in running.values()}
+    to_signal = {
+        tid: thread.pid for tid, thread in running.items() if thread.parent not in running_pids
+    }
+    if new_pids := set(to_signal.values()) - stopped.keys():
+        stopped = stopped | {pid: start_time(pid) or "" for pid in new_pids}
+        record(stopped)
+    for tid, pid in to_signal.items():
+        _stop_thread(pid, tid)
+    return stopped
+
+
+def _read_again(threads: Threads, outdated: Threads) -> Threads:
+    """Return the threads with a new status for the outdated ones, unless those have exited."""
+    current = {tid: thread for tid, thread in threads.items() if tid not in outdated}
+    for tid, old in outdated.items():
+        if thread := _read_thread(old.pid, tid):
+            current[tid] = thread
+    return current
 
 
 def confirm(threads: Threads) -> None:
@@ -179,8 +206,7 @@ def _scan_threads(roots: Collection[int], namespaces: Collection[str]) -> Thread
 def _read_thread(pid: int, tid: int) -> Thread | None:
     if not (text := read_proc_file(pid, f"task/{tid}/status")):
         return None
-    lines = (line.partition(":\t") for line in text.split("\n"))
-    status = {name: value for name, _, value in lines}
+    status = dict(_STATUS_FIELDS.findall(f"\n{text}"))
     # Both a zombie (Z) and a thread that has released its memory count as dead (X).
     state = status["State"][0].replace("Z", "X") if "VmSize" in status else "X"
     memory = status.get("VmSize", ""), status.get("VmRSS", "")
