@@ -50,7 +50,7 @@ async def _keep_frozen(spec: ClusterSpec, name: str, seconds: float) -> None:
 def _agent_hint(name: str, *, verb: str) -> str:
     if not name.startswith("node-"):
         return ""
-    return f"\nIts pods keep running. To fail the whole node, use `pybernetes node {verb}`."
+    return f"\nThis spares its pods. To fail the whole node, use `pybernetes node {verb}`."
 
 
 def _say(spec: ClusterSpec, text: str) -> None:
