@@ -87,6 +87,7 @@ def _verdict(result: Result, by_invariant: dict[str, list[str]]) -> str:
         f" {result.jobs} Jobs, {result.rollouts} rollouts, {result.bad_releases} bad releases,"
         f" {result.force_deletions} force deletions; converged: {after}"
     ]
+    lines += [f"  last to converge: {text}" for text in history.last_awaited[:SHOWN_MAX]]
     for name, texts in by_invariant.items():
         lines += [f"  {name} is broken: {text}" for text in texts[:SHOWN_MAX]]
     return "\n".join(lines)

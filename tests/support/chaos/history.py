@@ -83,5 +83,7 @@ class History:
     abandoned: set[str] = field(default_factory=set)
     """The UIDs of the pods that were force-deleted while they may have been running."""
     last: State = field(default_factory=State)
+    last_awaited: list[str] = field(default_factory=list)
+    """What had not converged at the last observation at which anything had not."""
     leftovers: list[str] = field(default_factory=list)
     """Resources that remained on the machine after `down`."""

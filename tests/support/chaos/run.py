@@ -259,6 +259,7 @@ async def _converges(
         history.last = replace(await observe(), allows_job_backoff=allows_job_backoff)
         if not (unmet := check.violations(history, check.EVENTUAL)):
             return True
+        history.last_awaited = [text for texts in unmet.values() for text in texts]
         if progress.has_stalled(unmet | {"I10": "I10" in unmet}):  # every write changes the hashes
             return False
         await asyncio.sleep(POLL_S)
