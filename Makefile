@@ -24,7 +24,7 @@ TRANSPORT ?=
 USUAL_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.USUAL_TRANSPORT)')
 # For a command that starts services by hand, which would otherwise use h2.
 WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(USUAL_TRANSPORT))
-# Empty: host for a new cluster, otherwise what the cluster had.
+# Empty: host for a new cluster (isolated in `make demo`, if the host allows it), otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
 # 1, true, 0 or false. Empty: 0 for a new cluster, otherwise what the cluster had.
 STRICT ?=
@@ -219,7 +219,7 @@ imports: setup  ## check the import layering rules
 
 up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated STRICT=1|0)
 	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
-		$(TRANSPORT:%=--transport %) $(ROOTLESS_NETWORK:%=--rootless-network %) $(STRICT_FLAG)
+		$(TRANSPORT:%=--transport %) $(or $(ROOTLESS_NETWORK:%=--rootless-network %),$(DEMO_NETWORK_FLAG)) $(STRICT_FLAG)
 
 down: $(PROGRAM)  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down
@@ -255,8 +255,15 @@ node-heal: $(PROGRAM)  ## end the node faults of the local cluster (all, or NODE
 	$(BIN)/pybernetes node heal $(NODE_WORDS)
 
 # Every cluster's directory has a cluster.json or an in-docker.json.
-demo: DEMO_STORES = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,3)
-demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook, and kill the store's leader
+IS_NEW_CLUSTER = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,yes)
+demo: DEMO_STORES = $(if $(IS_NEW_CLUSTER),3)
+# A node can lose power only if its pods have a network of their own. Without root, that needs
+# namespaces and the process runtime. STRICT chooses the network itself.
+CHOOSES_NETWORK = $(and $(IS_NEW_CLUSTER),$(filter auto process,$(RUNTIME)),$(if $(filter 1 true,$(STRICT)),,yes))
+ALLOWED_NETWORK = $$($(BIN)/python -c 'from pybernetes.cluster import host_isolation; \
+	print("host" if host_isolation.namespace_restriction() else "isolated")')
+demo: DEMO_NETWORK_FLAG = $(if $(CHOOSES_NETWORK),--rootless-network $(ALLOWED_NETWORK))
+demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook, kill the store's leader, and stop a node
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
 	@echo 'See what runs where with `pybernetes console`; for this cluster, run `make console`.'
 

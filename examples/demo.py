@@ -1,7 +1,7 @@
 """Deploy the guestbook on a cluster, delete pods, release a broken version, and lose nothing.
 
 Needs only this Python environment: it calls the REST API as kubectl would. If the kubeconfig is
-that of a local cluster with three or five store members, the demo also kills the store's leader.
+that of a local cluster, the demo also kills the store's leader and cuts the power of a node.
 """
 
 import asyncio
@@ -9,43 +9,36 @@ import copy
 import itertools
 import json
 import os
-import ssl
 import sys
-import tempfile
 import textwrap
 import time
-from base64 import b64decode
 from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
-from http import HTTPStatus
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import yaml
+from demo_api import Api
 
 from pybernetes.cluster import control, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
-from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.contracts.node_faults import Kind
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.host_restrictions import Restriction
-from pybernetes.operations import faults
+from pybernetes.operations import faults, node_faults
 from pybernetes.operations.machines import store_members
 
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
 PORT = 30080
-NAMESPACE = "default"
 TIMEOUT_S = 180
 POLL_S = 0.1
-CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 REPLICAS = 3
 REQUESTS = 60
 """How many requests show which pods are behind the Service."""
 ENTRIES_PER_STEP = 10
 """Entries written before the store's leader is killed, around the kill, and after it."""
-LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
-"""The annotation that maps the Ingress controller's ports to those of localhost: `80=8080,...`."""
 COLUMNS = 100
 INDENT = "   "
 
@@ -62,158 +55,6 @@ def report(result: str) -> None:
     lines = textwrap.wrap(result, COLUMNS - len(INDENT), break_on_hyphens=False)
     for line in lines:
         print(INDENT + line, flush=True)
-
-
-class Api:
-    """The Kubernetes API of a kubeconfig's cluster."""
-
-    def __init__(self, kubeconfig: Path) -> None:
-        config = yaml.safe_load(kubeconfig.read_text())
-        cluster = config["clusters"][0]["cluster"]
-        user = config["users"][0]["user"]
-        self.server = cluster["server"]
-        ca_pem = b64decode(cluster["certificate-authority-data"]).decode()
-        self.tls = ssl.create_default_context(cadata=ca_pem)
-        with tempfile.NamedTemporaryFile() as pem:
-            pem.write(b64decode(user["client-certificate-data"]))
-            pem.write(b64decode(user["client-key-data"]))
-            pem.flush()
-            self.tls.load_cert_chain(pem.name)
-
-    async def __aenter__(self) -> "Api":
-        connector = aiohttp.TCPConnector(ssl=self.tls)
-        self.http = aiohttp.ClientSession(self.server, connector=connector)
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.http.close()
-
-    @asynccontextmanager
-    async def watch(self, path: str, name: str) -> AsyncIterator[aiohttp.StreamReader]:
-        """Watch one object of a collection. Each line of the stream is a watch event in JSON."""
-        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        no_timeout = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=no_timeout) as response:
-            yield response.content
-
-    async def apply(self, manifest: dict[str, Any]) -> str:
-        """Create an object, or merge-patch it if it exists. Return what was done, in one word."""
-        group = "/api/v1" if manifest["apiVersion"] == "v1" else f"/apis/{manifest['apiVersion']}"
-        plural = "ingresses" if manifest["kind"] == "Ingress" else f"{manifest['kind'].lower()}s"
-        path = f"{group}/namespaces/{NAMESPACE}/{plural}"
-        async with self.http.post(path, json=manifest) as response:
-            if response.status != HTTPStatus.CONFLICT:
-                await exit_on_error(response)
-                return "created"
-        headers = {"Content-Type": "application/merge-patch+json"}
-        body = json.dumps(manifest)
-        name = manifest["metadata"]["name"]
-        async with self.http.patch(f"{path}/{name}", data=body, headers=headers) as response:
-            is_invalid = response.status == HTTPStatus.UNPROCESSABLE_ENTITY
-            if not (is_invalid and manifest["kind"] == "StatefulSet"):
-                await exit_on_error(response)
-                return "configured"
-        # An earlier run could not use volumes, and volumeClaimTemplates are immutable.
-        async with self.http.delete(f"{path}/{name}") as response:
-            await exit_on_error(response)
-        async with self.http.post(path, json=manifest) as response:
-            await exit_on_error(response)
-            return "replaced"
-
-    async def wait_for_rollout(self, kind: str, name: str) -> None:
-        """Return once every replica is updated and available."""
-        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/{kind}s"
-        async with self.watch(path, name) as events:
-            async for line in events:
-                workload = json.loads(line)["object"]
-                spec = workload["spec"]
-                status = workload.get("status", {})
-                is_observed = status.get("observedGeneration") == workload["metadata"]["generation"]
-                fields = ("replicas", "updatedReplicas", "availableReplicas")
-                counts = {status.get(field) for field in fields}
-                if is_observed and counts == {spec["replicas"]}:
-                    return
-
-    async def wait_for_rollback(self, name: str) -> str:
-        """Return the reason once a Deployment's template has been restored."""
-        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
-        async with self.watch(path, name) as events:
-            async for line in events:
-                for condition in json.loads(line)["object"]["status"]["conditions"]:
-                    if (condition["type"], condition["reason"]) == ("Stalled", "RolledBack"):
-                        return str(condition["message"])
-        raise SystemExit("the watch ended before the rollback")
-
-    async def replace_pod(self, name: str) -> None:
-        """Delete a StatefulSet's pod, and return once its successor is ready."""
-        path = f"/api/v1/namespaces/{NAMESPACE}/pods"
-        async with self.watch(path, name) as events:
-            old_uid = json.loads(await events.readline())["object"]["metadata"]["uid"]
-            await self.delete_pod(name)
-            async for line in events:
-                pod = json.loads(line)["object"]
-                is_ready = any(
-                    condition["type"] == "Ready" and condition["status"] == "True"
-                    for condition in pod["status"].get("conditions", ())
-                )
-                if pod["metadata"]["uid"] != old_uid and is_ready:
-                    return
-
-    async def node_address(self) -> str:
-        """Return a node's InternalIP; 127.0.0.1 may lead to another cluster's Service."""
-        async with self.http.get("/api/v1/nodes") as response:
-            await exit_on_error(response)
-            addresses = json.loads(await response.text())["items"][0]["status"]["addresses"]
-        address: str = next(
-            entry["address"] for entry in addresses if entry["type"] == "InternalIP"
-        )
-        return address
-
-    async def ingress_urls(self) -> list[str]:
-        """Return the guestbook's URLs for a browser; none if the Ingress controller is off."""
-        path = "/api/v1/namespaces/kube-system/services/pybernetes-ingress"
-        async with self.http.get(path) as response:
-            if response.status == 404:
-                return []
-            await exit_on_error(response)
-            annotations = json.loads(await response.text())["metadata"]["annotations"]
-        urls = []
-        for mapping in filter(None, annotations[LOCALHOST_PORTS].split(",")):
-            port, local_port = mapping.split("=")
-            scheme = "https" if port == "443" else "http"
-            port_suffix = "" if local_port == port else f":{local_port}"
-            urls.append(f"{scheme}://guestbook.localhost{port_suffix}/")
-        return urls
-
-    async def record(self, entry: str) -> bool:
-        """Create a ConfigMap for an entry; return whether the write was acknowledged."""
-        metadata = {"name": entry, "labels": {"app": "guestbook-entry"}}
-        async with self.http.post(CONFIGMAPS, json={"metadata": metadata}) as response:
-            if response.status >= 500:  # the store's leader died with this write in flight
-                return False
-            await exit_on_error(response)
-            return True
-
-    async def take_records(self) -> set[str]:
-        """Delete the entries' ConfigMaps; return those that existed."""
-        query = {"labelSelector": "app=guestbook-entry"}
-        async with self.http.get(CONFIGMAPS, params=query) as response:
-            await exit_on_error(response)
-            items = json.loads(await response.text())["items"]
-        async with self.http.delete(CONFIGMAPS, params=query) as response:
-            await exit_on_error(response)
-        return {item["metadata"]["name"] for item in items}
-
-    async def delete_pod(self, name: str) -> None:
-        """Delete a pod, as `kubectl delete pod` does."""
-        async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
-            await exit_on_error(response)
-
-
-async def exit_on_error(response: aiohttp.ClientResponse) -> None:
-    """Exit with the server's message if the response is an error."""
-    if response.status >= 400:
-        raise SystemExit(f"{response.method} {response.url.path}: {await response.text()}")
 
 
 def without_volumes(manifest: dict[str, Any]) -> dict[str, Any]:
@@ -281,7 +122,8 @@ async def deploy(api: Api, manifests: list[dict[str, Any]]) -> str:
         report(f"{manifest['kind'].lower()}/{manifest['metadata']['name']} {outcome}")
     await api.wait_for_rollout("statefulset", "guestbook-db")
     await api.wait_for_rollout("deployment", "guestbook")
-    url = f"http://{await api.node_address()}:{PORT}"
+    (database_node,) = await api.nodes_of("guestbook-db")
+    url = f"http://{await api.node_address(database_node)}:{PORT}"  # this node keeps its power
     await wait_until_reachable(url)
     await wait_for_replicas(url)
     await sign(url, "Hello from the demo")
@@ -425,18 +267,69 @@ async def delete_database_pod(api: Api, url: str, restriction: Restriction | Non
     report(f"The new pod has the same volume, with every entry ({len(before)} in all).")
 
 
+async def show_power_cut(api: Api, url: str, spec: ClusterSpec | None) -> None:
+    """Cut the power of a node, or say why this cluster cannot show that."""
+    start_step("Cut the power of a node")
+    web_pods = Counter(await api.nodes_of("guestbook"))
+    (database_node,) = await api.nodes_of("guestbook-db")
+    del web_pods[database_node]
+    if spec is None or spec.machine:
+        report("Skipped: the nodes are not a local cluster's processes.")
+    elif spec.strict:
+        report("Skipped: like Kubernetes, a strict cluster waits six minutes before it moves pods.")
+    elif not web_pods:
+        report("Skipped: all pods are on the database's node, and the database has no replica.")
+    else:
+        [(node, pod_count)] = web_pods.most_common(1)
+        try:
+            await asyncio.to_thread(node_faults.check, spec, Kind.STOP, [node])
+        except ClusterError as refusal:
+            print(f"{INDENT}Skipped: {refusal}")  # not wrapped, so that its fix can be copied
+            return
+        report(f"`pybernetes node stop {node}` kills {pod_count} of the {REPLICAS} web pods.")
+        await cut_power(api, url, spec, node)
+
+
+async def wait_for_eviction(api: Api, node: str) -> None:
+    """Return once all web pods of a node are being deleted."""
+    while True:
+        if node not in await api.nodes_of("guestbook"):
+            return
+        await asyncio.sleep(POLL_S)
+
+
+async def cut_power(api: Api, url: str, spec: ClusterSpec, node: str) -> None:
+    """Keep a node off until its pods have been replaced on other nodes."""
+    try:
+        await asyncio.to_thread(node_faults.stop, spec, [node])
+        stopped_s = time.monotonic()
+        await api.wait_for_node(node, is_ready=False)
+        report(f"After {time.monotonic() - stopped_s:.0f} s, the node is NotReady.")
+        await wait_for_eviction(api, node)
+        await api.wait_for_rollout("deployment", "guestbook")
+        await wait_for_replicas(url)
+        elapsed_s = time.monotonic() - stopped_s
+        report(f"After {elapsed_s:.0f} s, its pods have been replaced, and {REPLICAS} pods answer.")
+    finally:
+        await asyncio.to_thread(node_faults.heal, spec, [node])
+    await api.wait_for_node(node, is_ready=True)
+    report(f"`pybernetes node heal` has booted {node}, and it is Ready again.")
+
+
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo. `restriction` says why this host cannot mount volumes; None if it can."""
     manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
     if restriction:
         manifests = [without_volumes(manifest) for manifest in manifests]
+    spec = local_cluster(kubeconfig)
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
         url = await deploy(api, manifests)
         pod = await show_load_balancing(url)
         await delete_web_pod(api, url, pod)
         await release_broken_version(api, url, manifests[-1])
-        await show_store_failover(api, url, local_cluster(kubeconfig))
+        await show_store_failover(api, url, spec)
         await delete_database_pod(api, url, restriction)
+        await show_power_cut(api, url, spec)
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
         if urls := await api.ingress_urls():
             print("Open it in a browser, through its Ingress:", " or ".join(urls))

@@ -66,7 +66,7 @@ def test_the_demo_passes_and_logs_and_exec_reach_its_pods(
     transport_cluster: LocalCluster, without_ngh2: dict[str, str]
 ) -> None:
     output = run(sys.executable, DEMO, transport_cluster.kubeconfig, env=without_ngh2)
-    assert re.findall(r"^(\d)\. [A-Z]", output, re.MULTILINE) == list("123456")
+    assert re.findall(r"^(\d)\. [A-Z]", output, re.MULTILINE) == list("1234567")
     assert not re.search(r"[\[{]'", output), "the output has a Python list or dictionary"
     assert "No acknowledged entry was lost" in output
     assert "The guestbook stays at" in output

@@ -76,6 +76,28 @@ def test_the_targets_for_faults_pass_text_on_unchanged(
     assert shlex.split(command) == words
 
 
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("arguments", "exists", "networks"),
+    [
+        ("demo", False, ["$"]),  # a command substitution, which asks the host
+        ("demo", True, []),
+        ("demo ROOTLESS_NETWORK=host", False, ["host"]),
+        ("demo RUNTIME=docker", False, []),
+        ("demo STRICT=1", False, []),
+        ("up", False, []),
+    ],
+)
+def test_only_the_user_or_a_new_demo_cluster_sets_the_rootless_network(
+    tmp_path: Path, arguments: str, exists: bool, networks: list[str]
+) -> None:
+    if exists:
+        (tmp_path / "cluster.json").touch()
+    env = {"PATH": os.environ["PATH"], "PYBERNETES_DATA_DIR": str(tmp_path)}
+    commands = run("make", "--dry-run", "-C", ROOT, *arguments.split(), env=env)
+    assert re.findall(r"--rootless-network (\$|\w+)", commands) == networks
+
+
 def plan(checkout: Path, *arguments: str) -> str:
     """Return the commands of a target, in a checkout that only has what make itself reads."""
     for name in ("Makefile", "pyproject.toml", "constraints.txt"):
