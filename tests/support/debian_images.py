@@ -1,4 +1,4 @@
-"""Images of Debian's PostgreSQL, Redis and Alertmanager, with the official images' users."""
+"""Images of Debian's PostgreSQL, Redis and other programs, with the official images' users."""
 
 import shutil
 from collections.abc import Iterator
@@ -58,6 +58,17 @@ def alertmanager() -> bytes:
     flags = ["--config.file=/etc/alertmanager.yml", "--storage.path=/alertmanager"]
     config = {"Entrypoint": ["prometheus-alertmanager", *flags], "User": "nobody"}
     return archive("alertmanager:0", *_base(), files, Env=["PATH=/bin"], **config)
+
+
+def write_context(directory: Path, *programs: str) -> None:
+    """Write the context of a build whose image has a shell and these programs of the host."""
+    directory.mkdir()
+    layers = (*_base(), layer(*_programs(*programs)))
+    lines = ["FROM scratch", "ENV PATH=/bin"]
+    for number, content in enumerate(layers):
+        (directory / f"{number}.tar").write_bytes(content)
+        lines.append(f"ADD {number}.tar /")
+    (directory / "Dockerfile").write_text("\n".join(lines))
 
 
 def _base() -> tuple[bytes, bytes]:
