@@ -1,0 +1,5 @@
+FROM python:3.11-slim
+ARG PROGRAM=naive
+COPY lease.py /app/
+COPY $PROGRAM.py /app/main.py
+CMD ["python3", "/app/main.py"]
