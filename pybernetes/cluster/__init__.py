@@ -22,6 +22,7 @@ How it runs:
     listeners, log_file               the sockets and logs of the services
     rootless, old_proxy               processes that outlive a supervisor
     autoscaler, added_nodes           add and remove nodes on demand
+    fault_record, fault_requests      the node faults, and the services that enforce them
     cleanup                           stops the pods, and undoes the changes to the host
     in_process                        runs all services in one event loop instead, for tests
 

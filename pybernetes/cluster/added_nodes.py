@@ -32,7 +32,7 @@ from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.services.nodeagent.node.template import template
 from pybernetes.uninterrupted import in_thread
 
-from . import control, run_dir
+from . import control, fault_requests, run_dir
 from .plan import NETWORK, node_process
 from .spec import ClusterError, ClusterSpec, marked_nodes
 
@@ -191,6 +191,7 @@ class RealNodes:
         if config.data_dir.exists():
             await cleanup(config, cluster_clock())
             await in_thread(container_files.remove, config.data_dir)
+        await in_thread(fault_requests.forget_nodes, spec, [name])
         run_dir.forget(spec.run, name)  # deletes the pid file that a killed supervisor leaves
         # In a rootless cluster, a separate process named NETWORK holds the network.
         if run_dir.pid_of(spec.run, NETWORK):

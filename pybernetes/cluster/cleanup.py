@@ -9,9 +9,7 @@ The supervisor, the parent of a cluster's processes, normally does this when the
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from pybernetes.component import fault_directory
-
-from . import forks, networks, programs, rootless, run_dir
+from . import fault_record, forks, networks, programs, rootless, run_dir
 from .children import STOP_BEFORE_PODS
 from .errors import with_log_path
 from .plan import Process, node_flags, proxy_flags
@@ -30,14 +28,6 @@ def has_pods(spec: ClusterSpec) -> bool:
     return any(
         any(spec.data_dir.glob(f"nodes/*/{records}/*")) for records in ("pods", "docker", "cri")
     )
-
-
-def end_faults(spec: ClusterSpec) -> None:
-    """Delete the record of the node faults, so that a paused agent can stop.
-
-    The cleanup of the agents and the proxy undoes the rest.
-    """
-    run_dir.remove_marker(spec.faults / fault_directory.RECORD)
 
 
 def clean(
@@ -95,7 +85,7 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
         run_dir.terminate_all(spec.run, grace_s)
         rootless.stop(spec)
 
-    end_faults(spec)
+    fault_record.delete(spec)
     running = run_dir.running_pids(spec.run)
     # First end the processes that would react to stopping pods, such as agents and controllers.
     run_dir.end(

@@ -14,11 +14,9 @@ from typing import Any
 
 import orjson
 
-from pybernetes.component import fault_directory
-from pybernetes.contracts.node_faults import CONTROL_PLANE
 from pybernetes.linux.files import socket_address
 
-from . import forks, run_dir
+from . import fault_record, forks, run_dir
 from .spec import ClusterError, ClusterSpec
 
 Status = dict[str, Any]
@@ -131,7 +129,7 @@ def nodes(spec: ClusterSpec, timeout_s: float) -> int:
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
     processes = status["processes"]
-    cut_off = _agents_cut_off(spec)
+    cut_off = fault_record.cut_off_agents(spec)
     unready_processes = [
         process["name"]
         for process in processes
@@ -144,16 +142,3 @@ def unready(spec: ClusterSpec, status: Status) -> list[str]:
     # With the autoscaler (`max_nodes`), further node agents are expected.
     surplus = [] if spec.max_nodes else [node for node in agents if node not in wanted_nodes]
     return [*unready_processes, *unready_nodes, *(f"{node} to stop" for node in surplus)]
-
-
-def _agents_cut_off(spec: ClusterSpec) -> set[str]:
-    """Return the agents that cannot become ready, because a fault keeps them from the API."""
-    try:
-        faults = fault_directory.read(spec.faults)
-    except ValueError as error:
-        raise ClusterError(str(error)) from error
-    return {
-        f"node-{number}"
-        for number in spec.node_numbers
-        if faults.is_cut(spec.node_name(number), CONTROL_PLANE)
-    }

@@ -43,7 +43,17 @@ from pybernetes.linux.activation import Activation
 from pybernetes.linux.descriptors import nonblocking_pipe
 from pybernetes.linux.pids import exit_descriptor, thread_states
 
-from . import cleanup, forks, old_proxy, preload, programs, rootless, run_dir, store_data
+from . import (
+    cleanup,
+    fault_record,
+    forks,
+    old_proxy,
+    preload,
+    programs,
+    rootless,
+    run_dir,
+    store_data,
+)
 from .children import Child, Processes
 from .listeners import Listeners
 from .pki.certificates import Issuing
@@ -200,7 +210,7 @@ class Supervisor:
             # paused.
             states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
             is_frozen = "T" in states  # stopped by a signal
-            is_held = is_frozen and run_dir.pause_marker(self._spec.run, name).exists()
+            is_held = is_frozen and fault_record.is_paused_on_purpose(self._spec, name)
             child.check(states, is_held=is_held)  # decides `is_hung`
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
@@ -441,7 +451,7 @@ class Supervisor:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
         self._processes.stopping = True
         self._status_watchers.publish()
-        cleanup.end_faults(self._spec)
+        fault_record.delete(self._spec)
         # The first group, with the node agents, stops before the pods. `cleanup.clean` then stops
         # the pods, and calls `stop_services` once no pod needs the other processes.
         before_pods, *after_pods = self._processes.to_stop()

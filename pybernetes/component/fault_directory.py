@@ -55,6 +55,6 @@ def read(directory: Path | None) -> NodeFaults:
 def write(directory: Path, faults: NodeFaults) -> None:
     """Replace the record. Raises OSError. Ending all faults needs no free disk space."""
     if faults:
-        replace_file(directory / RECORD, node_faults.format(faults), fsync=False)
+        replace_file(directory / RECORD, node_faults.format(faults))
     else:
         (directory / RECORD).unlink(missing_ok=True)

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -44,22 +44,27 @@ async def serving(
     if directory is None:
         yield
         return
-    # Listen first: a change of the record after the read below is then followed by a request.
-    with closing(_listen(fault_directory.socket_of(directory, name))) as listener:
-        await enforcer.enforce(fault_directory.read(directory))
-        task = tasks.create_task(_serve(listener, directory, enforcer), name="node-faults")
+    async with AsyncExitStack() as stack:
+        # Listen first: a change of the record after the read below is then followed by a request.
+        listener = None
         try:
-            yield
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
+            listener = stack.enter_context(_listen(fault_directory.socket_of(directory, name)))
+        except OSError as error:  # a service must start even on a full or read-only disk
+            log.error("cannot listen for node faults", error=str(error))
+        await enforcer.enforce(fault_directory.read(directory))
+        if listener is not None:
+            task = tasks.create_task(_serve(listener, directory, enforcer), name="node-faults")
+            stack.push_async_callback(asyncio.wait, [task])
+            stack.callback(task.cancel)
+        yield
 
 
 def _listen(path: Path) -> socket.socket:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
+        listener.setblocking(False)
         with socket_address(path) as address:
             listener.bind(address)
         listener.listen()

@@ -9,21 +9,17 @@ A change has three steps, under a lock:
 Repeating an interrupted command completes it. All functions block, and raise ClusterError.
 """
 
-import fcntl
 import os
 import signal
-import socket
 import time
-from collections.abc import Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from ipaddress import IPv4Network
 
-from pybernetes.cluster import launch, rootless, run_dir
+from pybernetes.cluster import fault_record, fault_requests, rootless, run_dir
+from pybernetes.cluster.fault_requests import Enforcer
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import fault_directory
-from pybernetes.component.fault_directory import APPLY, CHECK, PROXY, SIMULATED, agent_name
-from pybernetes.contracts import node_faults
 from pybernetes.contracts.node_faults import (
     CONTROL_PLANE,
     OUTSIDE,
@@ -32,16 +28,12 @@ from pybernetes.contracts.node_faults import (
     NodeFaults,
     format_names,
 )
-from pybernetes.linux.files import socket_address
 from pybernetes.linux.rootless_network import relocate_subnet
 
 from .node_selection import local_nodes, select
 
 CONTROL_PLANE_PEER = "control-plane"
 """How users name the control plane among the peers of `isolate`."""
-RESPONSE_TIMEOUT_S = 60.0
-"""How long an enforcer may take, including its restart and a node's boot."""
-RECONNECT_S = 0.005
 
 
 def stop(spec: ClusterSpec, nodes: Sequence[str] = (), selector: str = "") -> list[str]:
@@ -71,38 +63,42 @@ def inject(
     """Cause a fault of any kind; return the names of its nodes once it holds."""
     names = select(spec, nodes, selector)
     fault = _new_fault(spec, kind, names, peers)
-    with _locked(spec):
-        before = _read(spec)
+    with fault_record.locked(spec):
+        before = fault_record.read(spec)
         after = _with_fault_if_possible(spec, before, fault)
-        _change(spec, before, after, _nodes_in(fault))
+        _change(spec, before, after, fault_requests.agents(spec, _nodes_in(fault)))
     return names
 
 
 def check(spec: ClusterSpec, kind: Kind, nodes: Sequence[str], peers: Sequence[str] = ()) -> None:
     """Raise the ClusterError with which `inject` would refuse a fault, but change nothing."""
     fault = _new_fault(spec, kind, select(spec, nodes), peers)
-    with _locked(spec):
-        _with_fault_if_possible(spec, _read(spec), fault)
+    with fault_record.locked(spec):
+        _with_fault_if_possible(spec, fault_record.read(spec), fault)
 
 
 def heal(spec: ClusterSpec, nodes: Sequence[str] = (), selector: str = "") -> list[str]:
     """End the faults of the named or selected nodes, or all faults; return the healed nodes."""
-    with _locked(spec):
-        if nodes or selector:
-            before = _read(spec)
-            # A node with a fault needs no API server, and may have been deleted meanwhile.
-            is_known = not selector and before.sides().issuperset(nodes)
-            names = [*nodes] if is_known else select(spec, nodes, selector)
-            after = before.healed(names)
-            healed = before.sides().intersection(names)
-        else:
-            before = _read(spec, if_damaged=NodeFaults())
-            after = NodeFaults()
-            healed = {node for fault in before.faults for node in fault.nodes}
-            # Without a record, an earlier command may have been interrupted.
-            names = [*(healed or local_nodes(spec))]
-        _change(spec, before, after, names)
-    return sorted(healed)
+    if not nodes and not selector:
+        return _heal_all(spec)
+    with fault_record.locked(spec):
+        before = fault_record.read(spec)
+        # A node with a fault needs no API server, and may have been deleted meanwhile.
+        is_known = not selector and before.sides().issuperset(nodes)
+        names = set(nodes if is_known else select(spec, nodes, selector))
+        _change(spec, before, before.healed(names), fault_requests.agents(spec, names))
+    return sorted(before.sides() & names)
+
+
+def _heal_all(spec: ClusterSpec) -> list[str]:
+    with fault_record.locked(spec):
+        try:
+            before = fault_record.read(spec)
+        except ClusterError:  # healing is the way to get rid of a damaged record
+            before = NodeFaults()
+        # All agents are told, because an earlier command may have been interrupted.
+        _change(spec, before, NodeFaults(), fault_requests.agents(spec))
+    return sorted({node for fault in before.faults for node in fault.nodes})
 
 
 def _new_fault(spec: ClusterSpec, kind: Kind, nodes: Sequence[str], peers: Sequence[str]) -> Fault:
@@ -121,13 +117,11 @@ def _with_fault_if_possible(spec: ClusterSpec, active: NodeFaults, fault: Fault)
     _require_possible(spec, fault, active)
     proposed = active.with_fault(fault, _networks_of(spec, _nodes_in(fault)))
     # A node that is down has passed this check already, and a paused one cannot answer.
-    up_nodes = [node for node in _nodes_in(fault) if not active.is_down(node)]
-    request = CHECK + node_faults.format(proposed)
-    for enforcers in (_agents_of(spec, up_nodes), _proxy_of(spec)):
-        for enforcer, reason in _ask(spec, enforcers, request).items():
-            culprits = [node for node in up_nodes if agent_name(node) == enforcer]
-            is_ambiguous = culprits and len(_nodes_in(fault)) > 1
-            cause = f"{culprits[0]}: {reason}" if is_ambiguous else reason
+    up_nodes = {node for node in _nodes_in(fault) if not active.is_down(node)}
+    for enforcers in (fault_requests.agents(spec, up_nodes), fault_requests.proxies(spec)):
+        for enforcer, reason in fault_requests.refusals(spec, enforcers, proposed).items():
+            is_ambiguous = enforcer.node and len(_nodes_in(fault)) > 1
+            cause = f"{enforcer.node}: {reason}" if is_ambiguous else reason
             raise ClusterError(f"cannot {fault.kind} {format_names(fault.nodes)}: {cause}")
     return proposed
 
@@ -147,34 +141,18 @@ def _require_possible(spec: ClusterSpec, fault: Fault, active: NodeFaults) -> No
 
 
 def _change(
-    spec: ClusterSpec, before: NodeFaults, after: NodeFaults, nodes: Collection[str]
+    spec: ClusterSpec, before: NodeFaults, after: NodeFaults, agents: Sequence[Enforcer]
 ) -> None:
-    """Record the faults `after`, and have them enforced for these nodes."""
+    """Record the faults `after`, and have the proxy and these agents enforce them."""
     fault_directory.write(spec.faults, after)
-    early = {node for node in nodes if _acts_before_proxy(node, before, after)}
-    _apply(spec, _agents_of(spec, early))
-    _apply(spec, _proxy_of(spec))
-    late = set(nodes) - early
-    for node, number in local_nodes(spec).items():
-        if node not in late:
-            continue
-        # The marker keeps the supervisor from restarting an agent that freezes itself.
-        marker = run_dir.pause_marker(spec.run, f"node-{number}")
-        if not after.has(Kind.PAUSE, node):
-            _wake_agent(spec, f"node-{number}")
-        elif marker.exists():  # the agent is frozen already, and cannot answer
-            late.remove(node)
-        else:
-            marker.touch()
-    _apply(spec, _agents_of(spec, late))
-
-
-def _apply(spec: ClusterSpec, enforcers: Sequence[str]) -> None:
-    for enforcer, reason in _ask(spec, enforcers, APPLY).items():
-        raise ClusterError(
-            f"{enforcer}: {reason}\nThe change is incomplete. Repeat the command, or run"
-            " `pybernetes node heal`."
-        )
+    early = [agent for agent in agents if _acts_before_proxy(agent.node, before, after)]
+    late = [agent for agent in agents if agent not in early]
+    fault_requests.apply(spec, early)
+    fault_requests.apply(spec, fault_requests.proxies(spec))
+    for agent in late:
+        if agent.node:
+            _wake_unless_paused(spec, agent.process)
+    fault_requests.apply(spec, late)
 
 
 def _acts_before_proxy(node: str, before: NodeFaults, after: NodeFaults) -> bool:
@@ -186,12 +164,12 @@ def _acts_before_proxy(node: str, before: NodeFaults, after: NodeFaults) -> bool
     return after.is_cut(node, OUTSIDE) and not before.is_down(node)  # or probes would fail
 
 
-def _wake_agent(spec: ClusterSpec, process: str) -> None:
-    """Let an agent continue if it has frozen itself."""
-    if pid := run_dir.pid_of(spec.run, process):
+def _wake_unless_paused(spec: ClusterSpec, process: str) -> None:
+    """Let an agent continue that has frozen itself for a pause that is over."""
+    pid = run_dir.pid_of(spec.run, process)
+    if pid and not fault_record.is_paused_on_purpose(spec, process):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGCONT)
-    run_dir.pause_marker(spec.run, process).unlink(missing_ok=True)
 
 
 def _nodes_in(fault: Fault) -> frozenset[str]:
@@ -210,82 +188,3 @@ def _networks_of(spec: ClusterSpec, nodes: Collection[str]) -> dict[str, tuple[s
             own_cidr = spec.node_cidr(number)
             networks[node] = tuple(sorted({own_cidr, relocate_subnet(own_cidr, pod_range)}))
     return networks
-
-
-def _agents_of(spec: ClusterSpec, nodes: Collection[str]) -> list[str]:
-    """Return the enforcers of these nodes. A node that was removed meanwhile has none."""
-    local = local_nodes(spec)
-    enforcers = [agent_name(node) for node in sorted(nodes) if node in local]
-    if spec.has_simulated and len(enforcers) < len(nodes):
-        enforcers.append(SIMULATED)
-    return enforcers
-
-
-def _proxy_of(spec: ClusterSpec) -> list[str]:
-    """Return the proxy, unless no node has pods that send packets."""
-    return [PROXY] if spec.node_numbers and spec.runtime != "fake" else []
-
-
-def _ask(spec: ClusterSpec, enforcers: Sequence[str], request: bytes) -> dict[str, str]:
-    """Send a request to enforcers at the same time; return the reasons of those that fail."""
-    if not enforcers:
-        return {}
-    with ThreadPoolExecutor(len(enforcers)) as threads:
-        responses = threads.map(lambda enforcer: _ask_one(spec, enforcer, request), enforcers)
-        pairs = zip(enforcers, responses, strict=True)
-        return {enforcer: reason for enforcer, reason in pairs if reason}
-
-
-def _ask_one(spec: ClusterSpec, enforcer: str, request: bytes) -> str:
-    """Return an enforcer's response. If it exits without one, its successor is asked."""
-    deadline_s = time.monotonic() + RESPONSE_TIMEOUT_S
-    while (left_s := deadline_s - time.monotonic()) > 0:
-        with (
-            suppress(ConnectionError, FileNotFoundError, TimeoutError),
-            socket.socket(socket.AF_UNIX) as connection,
-            socket_address(fault_directory.socket_of(spec.faults, enforcer)) as address,
-        ):
-            connection.settimeout(left_s)
-            connection.connect(address)
-            connection.sendall(request + b"\n")
-            with connection.makefile("rb") as reader:
-                if response := reader.readline():
-                    return response.decode().strip()
-        _require_supervisor(spec)
-        time.sleep(RECONNECT_S)  # a new socket causes no event
-    return f"no response within {RESPONSE_TIMEOUT_S:g} s; see `pybernetes status`"
-
-
-def _require_supervisor(spec: ClusterSpec) -> None:
-    """Refuse to wait for a service that nothing will restart."""
-    if not launch.exists(spec):  # it runs inside a test's process, without a supervisor
-        return
-    if run_dir.locked_by(spec.run) is None:
-        raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
-
-
-@contextmanager
-def _locked(spec: ClusterSpec) -> Iterator[None]:
-    """Keep other commands from changing the faults during a block."""
-    try:
-        descriptor = os.open(spec.faults, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    except FileNotFoundError:
-        raise ClusterError(
-            "this cluster's services do not know node faults yet; run `pybernetes up` first"
-        ) from None
-    try:
-        if os.fstat(descriptor).st_uid != os.geteuid():  # its services could not read root's record
-            raise ClusterError("this cluster belongs to another user; run the command as that user")
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(descriptor)
-
-
-def _read(spec: ClusterSpec, if_damaged: NodeFaults | None = None) -> NodeFaults:
-    try:
-        return fault_directory.read(spec.faults)
-    except ValueError as error:
-        if if_damaged is None:
-            raise ClusterError(str(error)) from error
-        return if_damaged

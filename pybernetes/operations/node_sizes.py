@@ -10,9 +10,11 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client import KubeconfigError
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import fault_record
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import node_size
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.contracts.node_faults import CONTROL_PLANE
 from pybernetes.linux.machine import meminfo
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import ApiError, NotFound
@@ -100,11 +102,16 @@ def require_fit(spec: ClusterSpec) -> None:
 def wait_resized(spec: ClusterSpec, timeout_s: float) -> None:
     """Wait until no Node reports a size other than the spec's. Raises ClusterError."""
     capacity = capacity_of(spec).items()
+    faults = fault_record.read(spec)  # a node that is cut off reports its size once it is healed
 
     async def wait() -> None:
         async with _connect(spec) as client, asyncio.timeout(timeout_s):
             while True:
-                nodes = await _get_nodes(client, spec)
+                nodes = [
+                    node
+                    for node in await _get_nodes(client, spec)
+                    if not faults.is_cut(node.metadata.name, CONTROL_PLANE)
+                ]
                 # `<=` tests for a subset: a Node also reports other resources.
                 if all(capacity <= amounts(node.status.capacity).items() for node in nodes):
                     return

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pybernetes.cluster import cleanup, ports
+from pybernetes.cluster import cleanup, fault_requests, ports
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import listeners
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
@@ -44,9 +44,11 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
     from pybernetes.client import KubeconfigError
 
+    names = [spec.node_name(number) for number in numbers]
     cleanup.clean_nodes(spec, numbers)
+    fault_requests.forget_nodes(spec, names)
     try:
-        asyncio.run(_delete_from_api(spec, [spec.node_name(number) for number in numbers]))
+        asyncio.run(_delete_from_api(spec, names))
     except (ApiError, KubeconfigError) as error:
         raise ClusterError(
             f"cannot delete the Node objects of the removed nodes: {error}"

@@ -5,12 +5,11 @@ from dataclasses import replace
 from functools import partial
 
 from pybernetes.client.settle import TIMEOUT_S, Components, components
+from pybernetes.cluster import fault_record
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component import fault_directory
 from pybernetes.component.tls import TlsFiles
-from pybernetes.contracts.node_faults import CONTROL_PLANE
 
 SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
 """The name prefixes of the processes that have no pending work once they have responded."""
@@ -27,18 +26,8 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     }
     apiserver = f"{LOOPBACK}:{spec.ports['apiserver-grpc']}"
     connected = await held.enter_async_context(components(apiserver, addresses, administrator))
-    connected.absent = partial(_cut_off_agents, spec)
+    connected.absent = partial(fault_record.cut_off_agents, spec)
     return connected
-
-
-def _cut_off_agents(spec: ClusterSpec) -> list[str]:
-    """Return the node agents that a fault keeps from reaching the API server."""
-    faults = fault_directory.read(spec.faults)
-    return [
-        f"node-{number}"
-        for number in spec.node_numbers
-        if faults.is_cut(spec.node_name(number), CONTROL_PLANE)
-    ]
 
 
 async def settle(spec: ClusterSpec, timeout_s: float = TIMEOUT_S) -> None:

@@ -8,7 +8,6 @@ from pybernetes.component.run import Service, run
 
 from .app import start
 from .config import Config
-from .faults import power
 from .node.credentials import with_cluster_settings
 from .node.runtimes import cleanup, power_off
 
@@ -29,7 +28,6 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
         await cleanup(config, SystemClock())
         return Service(once=True)
     if config.stop_pods:
-        power.thaw(config.data_dir)  # a frozen process cannot handle its stop signal
         await power_off(config, SystemClock())
         return Service(once=True)
     return await start(config, tasks, resources)

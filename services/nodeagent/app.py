@@ -129,12 +129,13 @@ async def start(
     config = shared.config
     client = shared.client
     runtime = shared.runtime
-    faults = OwnFaults(config, runtime, client.gate, is_standby=is_standby)
+    freezer = Freezer(runtime, config.data_dir)
+    faults = OwnFaults(config, runtime, client.gate, freezer, is_standby=is_standby)
     await resources.enter_async_context(faults.serving(tasks))
     if is_standby:
         activation.notify(activation.SERVING)
         return RunningService()
-    pod_parts = _build_pod_parts(shared, tasks, extension)
+    pod_parts = _build_pod_parts(shared, freezer, tasks, extension)
     manager = pod_parts.manager
     actions = pod_parts.actions
     _connect_faults(faults, pod_parts)
@@ -240,13 +241,12 @@ def _with_rootless_ranges(config: Config) -> Config:
 
 
 def _build_pod_parts(
-    shared: _Shared, tasks: asyncio.TaskGroup, extension: Extension | None
+    shared: _Shared, freezer: Freezer, tasks: asyncio.TaskGroup, extension: Extension | None
 ) -> _PodParts:
     """Build and connect the parts that run pods, and thaw the pods that were left frozen."""
     config = shared.config
     client = shared.client
     informers = shared.informers
-    freezer = Freezer(shared.runtime, config.data_dir)
     freezer.thaw()  # the previous agent may have died while pods were frozen
     pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
     services = informers.of(Service)
@@ -396,12 +396,11 @@ def _connect_dependencies(
 
 
 def _connect_faults(faults: OwnFaults, pod_parts: _PodParts) -> None:
-    faults.on_resumed = pod_parts.freezer.note_node_pause
     faults.pods = pod_parts.manager.pods
     faults.pod_ips = pod_parts.actions.addresses.by_pod
     pod_parts.actions.prober.socket_for = faults.socket_for
     if simulator := pod_parts.actions.simulator:
-        simulator.pause_gate = faults.pause_gate
+        simulator.pause_gate = pod_parts.freezer.node_gate
 
 
 def _connect_heartbeat(

@@ -25,7 +25,7 @@ from typing import IO, Any
 import grpc
 
 import pybernetes
-from pybernetes.cluster import plan, run_dir, store_data
+from pybernetes.cluster import fault_record, plan, run_dir, store_data
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc.channel import dial
@@ -323,6 +323,10 @@ async def freeze_volumes(spec: ClusterSpec) -> AsyncIterator[int]:
 
     Raises ClusterError, also after the block if a node has not kept its PVs unchanged.
     """
+    for fault in fault_record.read(spec).faults:
+        raise ClusterError(
+            f"cannot copy volumes while {fault.describe()}; run `pybernetes node heal`"
+        )
     async with AsyncExitStack() as stack:  # always in one order, so two saves cannot deadlock
         paused = 0
         for number in spec.node_numbers:

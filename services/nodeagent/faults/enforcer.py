@@ -14,7 +14,7 @@ A working agent that is cut from the control plane closes the `Gate` of its API 
 cut from the host, on whose network it runs, sends each probe from inside the probed pod.
 
 In a cluster that runs inside a test's process, an agent has no process to kill or freeze. It asks
-to be restarted instead, and while it is paused, its fake pods wait at `pause_gate`.
+to be restarted instead, and while it is paused, its fake pods wait at `Freezer.node_gate`.
 """
 
 import asyncio
@@ -40,8 +40,10 @@ from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
 from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
+from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
-from .power import Power, thaw
+from ..volumes.freezer import Freezer
+from .power import Power
 
 log = get_logger("faults")
 
@@ -50,20 +52,23 @@ class OwnFaults:
     """The `Enforcer` of a node agent."""
 
     def __init__(
-        self, config: Config, runtime: ContainerRuntime, gate: Gate, *, is_standby: bool
+        self,
+        config: Config,
+        runtime: ContainerRuntime,
+        gate: Gate,
+        freezer: Freezer,
+        *,
+        is_standby: bool,
     ) -> None:
         self.pods: Callable[[], Iterable[Pod]] = tuple
         """Returns the node's pods; none in a standby."""
         self.pod_ips: Mapping[str, str] = {}
         """The IP of each pod, by UID."""
-        self.on_resumed: Callable[[], None] = lambda: None
-        """A hook that is called when a pause has ended."""
-        self.pause_gate = Gate()
-        """Closed while the node is paused."""
         self._config = config
         self._node = config.node_name
         self._runtime = runtime
         self._gate = gate
+        self._freezer = freezer
         self._power = Power(config.data_dir, runtime)
         self._is_standby = is_standby
         self._is_cut_from_host = False
@@ -92,30 +97,36 @@ class OwnFaults:
             return f"its pods share the host's network, which cannot be cut; run `{USE_FULL}`"
         if not runtime.uses_bridge:
             return "another CNI plugin connects its pods; remove that plugin's configuration"
-        if not runtime.has_node_network and (pod := await self._host_network_pod()):
-            return (
-                f"the hostNetwork pod {pod} shares the host's network, which cannot be cut; delete"
-                f" it, or give each node a network with `{RESTART} --strict --runtime process`"
-            )
-        return ""
+        return self._refusal_for_pods(await self._power.observe())
 
-    async def _host_network_pod(self) -> str:
-        """Return the name of a running hostNetwork pod, or "" if there is none."""
-        for pod in [pod for pod in self.pods() if pod.spec.host_network]:
-            if (await self._runtime.inspect(pod.metadata.uid)).running():
-                return f"{pod.metadata.namespace}/{pod.metadata.name}"
+    def _refusal_for_pods(self, pods: Mapping[str, Observed]) -> str:
+        """Return why one of the node's pods would escape a fault; else ""."""
+        names = {
+            pod.metadata.uid: f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in self.pods()
+        }
+        for uid, observed in pods.items():
+            name = names.get(uid, uid)
+            has_node_ip = observed.sandbox and observed.sandbox.ip == self._config.node_ip
+            if has_node_ip and not self._runtime.has_node_network:
+                return (
+                    f"the hostNetwork pod {name} shares the host's network, which cannot be cut;"
+                    " delete it, or give each node a network with"
+                    f" `{RESTART} --strict --runtime process`"
+                )
+            if not all(run.pid for run in observed.running()):
+                return f"the runtime hides the processes of pod {name}; use `--runtime process`"
         return ""
 
     async def enforce(self, faults: NodeFaults) -> None:
         """Bring the node into its state; see the module's table. Raises OSError."""
         self._gate.set_closed(faults.is_cut(self._node, CONTROL_PLANE))
-        self.pause_gate.set_closed(faults.has(Kind.PAUSE, self._node))
         self._is_cut_from_host = faults.is_cut(self._node, OUTSIDE)
         if faults.has(Kind.STOP, self._node):
             await self._power.cut()
             if not self._is_standby:
                 _kill_self("the node has lost its power")
         elif faults.has(Kind.PAUSE, self._node):
+            await self._freezer.pause_node()
             await self._power.freeze()
             if not self._is_standby and own_process.is_claimed:
                 # The command gets its response first.
@@ -123,16 +134,19 @@ class OwnFaults:
         elif self._is_standby:
             _kill_self("the node is healed")
         else:
-            thaw(self._config.data_dir)
+            self._resume()
+
+    def _resume(self) -> None:
+        self._power.thaw()
+        self._freezer.resume_node()
 
     def _freeze_self(self) -> None:
         """Stop this process until it gets SIGCONT and the node is no longer paused."""
         faults_dir = self._config.node_faults
         while (faults := fault_directory.read(faults_dir)).has(Kind.PAUSE, self._node):
             os.kill(os.getpid(), signal.SIGSTOP)
-        self.on_resumed()
         if not faults.is_down(self._node):
-            thaw(self._config.data_dir)  # before the overdue probes run
+            self._resume()  # before the overdue probes run
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return the socket for a probe or a hook, as `ContainerRuntime.socket_for` does."""

@@ -4,10 +4,7 @@ Each step leaves a file in the node's data directory before it acts, so that the
 finish or undo it.
 """
 
-import os
-import signal
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -17,21 +14,18 @@ from pybernetes.engine.client import shims
 from pybernetes.engine.shim.protocol import ENTER, RUN, SERVE
 from pybernetes.uninterrupted import in_thread
 
+from ..boundaries import contain_errors, raise_as
 from ..config import Config
-from ..core.pods.observed import ContainerRun
+from ..core.pods.observed import Observed
 from ..host import machine, processes
 from ..node.runtimes import power_off
+from ..node.stopping import frozen_processes
 from ..pods import termination
 from ..runtime.protocol import ContainerRuntime
 from ..volumes import files
 
-FROZEN: Final = "paused.json"
-"""The record of the frozen processes."""
 POWERED_OFF: Final = "powered-off"
 """The marker of a node that has lost its power, and has not booted since."""
-
-Runs = dict[str, list[ContainerRun]]
-"""The running containers, by pod UID."""
 
 
 class Power:
@@ -40,45 +34,50 @@ class Power:
     def __init__(self, data_dir: Path, runtime: ContainerRuntime) -> None:
         self._data_dir = data_dir
         self._runtime = runtime
+        self._frozen = frozen_processes(data_dir)
 
     async def freeze(self) -> None:
         """Stop every process of the node's containers until `thaw`."""
-        await in_thread(self._stop_processes, await self._running())
+        if self._runtime.name != "fake":
+            first_pids = _first_pids(await self.observe())
+            await in_thread(processes.stop, first_pids, self._frozen.add, self._shim_pids())
+
+    def thaw(self) -> None:
+        """Let the frozen processes continue."""
+        self._frozen.resume()
 
     async def cut(self) -> None:
-        """Kill every process of the node's containers. None runs a handler, or sees another die.
+        """Kill every process of the node's containers, so that none runs a signal handler.
 
         The pods keep their network namespaces, so that packets to them vanish instead of bouncing.
         """
         (self._data_dir / POWERED_OFF).touch()
-        running = await self._running()
-        for uid, runs in running.items():
-            termination.mark_power_loss(files.root_of(self._data_dir, uid), runs)
-        # This blocks the event loop on purpose: a pod's worker would restart its containers.
-        for pid in self._stop_processes(running):
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        pods = await self.observe()
+        for uid, observed in pods.items():  # on a full disk, the node still loses its power
+            with contain_errors("recording a power loss"):
+                termination.mark_power_loss(files.root_of(self._data_dir, uid), observed.running())
+        if self._runtime.name != "fake":
+            # This blocks the event loop on purpose: a pod's worker would restart its containers.
+            processes.kill(_first_pids(pods), self._record_if_possible, self._shim_pids())
 
-    async def _running(self) -> Runs:
-        uids = await self._runtime.pods()
-        return {uid: [*(await self._runtime.inspect(uid)).running()] for uid in uids}
+    async def observe(self) -> dict[str, Observed]:
+        """Return the state of each pod in the runtime, by UID."""
+        with contain_errors("listing the containers", raise_as(OSError)):
+            uids = await self._runtime.pods()
+            pods = {uid: await self._runtime.inspect(uid) for uid in uids}
+        return pods
 
-    def _stop_processes(self, running: Runs) -> Collection[int]:
-        """Stop the containers' processes, and return their PIDs."""
-        if self._runtime.name == "fake":
-            return ()
-        first_pids = [run.pid for runs in running.values() for run in runs if run.pid]
-        # The process runtime's own processes stop too, which includes containers that are starting.
-        pods_dir = self._data_dir.absolute() / "pods"
-        shim_pids = [pid for pid, _ in shims(pods_dir, SERVE, RUN, ENTER)]
-        record = processes.Record(self._data_dir / FROZEN)
-        threads = processes.stop(first_pids, record.add, shim_pids)
-        return {thread.pid for thread in threads.values()}
+    def _shim_pids(self) -> list[int]:
+        """Return the process runtime's own processes, which may be starting a container."""
+        return [pid for pid, _ in shims(self._data_dir.absolute() / "pods", SERVE, RUN, ENTER)]
+
+    def _record_if_possible(self, stopped: processes.Stopped) -> None:
+        with contain_errors("recording a power loss"):
+            self._frozen.add(stopped)
 
 
-def thaw(data_dir: Path) -> None:
-    """Let the frozen processes of a node continue."""
-    processes.Record(data_dir / FROZEN).resume()
+def _first_pids(pods: Mapping[str, Observed]) -> list[int]:
+    return [run.pid for observed in pods.values() for run in observed.running() if run.pid]
 
 
 async def boot(config: Config) -> None:

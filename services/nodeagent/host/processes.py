@@ -25,6 +25,7 @@ from pybernetes.linux.pids import read_proc_file, start_time
 
 SETTLE_S: Final = 20.0
 """How long to wait for system calls in progress, such as fsync."""
+KILL_SETTLE_S: Final = 2.0
 POLL_S: Final = 0.002
 """The interval between scans. We must poll: only a process's parent is told that it stopped."""
 TGKILL: Final = {"x86_64": 234, "aarch64": 131, "riscv64": 131, "ppc64le": 250, "s390x": 241}
@@ -57,6 +58,15 @@ Threads = dict[int, Thread]
 """Threads by ID."""
 
 
+class NotStopped(TimeoutError):
+    """Some threads keep running, for example because they wait for a file server."""
+
+    def __init__(self, message: str, threads: Threads) -> None:
+        super().__init__(message)
+        self.threads = threads
+        """All threads that were found."""
+
+
 class Record:
     """A file that lists stopped processes, so that the next agent can resume them."""
 
@@ -81,7 +91,10 @@ class Record:
 
 
 def stop(
-    first_pids: Collection[int], record: Callable[[Stopped], None], others: Collection[int] = ()
+    first_pids: Collection[int],
+    record: Callable[[Stopped], None],
+    others: Collection[int] = (),
+    settle_s: float = SETTLE_S,
 ) -> Threads:
     """Stop all processes of some containers, and return their threads. Raises OSError.
 
@@ -93,7 +106,7 @@ def stop(
     stopped are not recorded.
     """
     namespaces = {namespace for pid in first_pids for namespace in _private_namespaces(pid)}
-    deadline_s = time.monotonic() + SETTLE_S
+    deadline_s = time.monotonic() + settle_s
     stopped: Stopped = {}
     threads: Threads = {}
     while True:
@@ -105,7 +118,7 @@ def stop(
             return threads
         if time.monotonic() > deadline_s:
             what = _describe(running) or "new processes"
-            raise TimeoutError(f"{what} did not stop within {SETTLE_S:g} s")
+            raise NotStopped(f"{what} did not stop within {settle_s:g} s", threads)
         # Descend through the generations without a scan of all processes for each.
         signalled: Threads = {}
         while running and running.keys() != signalled.keys():
@@ -114,6 +127,19 @@ def stop(
             time.sleep(POLL_S)
             threads = _read_again(threads, running)
             running = _running_threads(threads)
+
+
+def kill(
+    first_pids: Collection[int], record: Callable[[Stopped], None], others: Collection[int] = ()
+) -> None:
+    """Kill the processes that `stop` finds, once all are stopped and cannot react."""
+    try:
+        threads = stop(first_pids, record, others, KILL_SETTLE_S)
+    except NotStopped as error:
+        threads = error.threads
+    for pid in {thread.pid for thread in threads.values()}:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
 
 def _stop_oldest_generation(

@@ -20,7 +20,7 @@ from ..runtime.detect import LEGACY_CHOICE_FILE, START_TIMEOUT_S, auto_choice, d
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
 from ..volumes import files as volumes
 from .settings import read_settings
-from .stopping import stop_pods
+from .stopping import frozen_processes, stop_pods
 
 # This runtime is imported eagerly, so that the cluster's supervisor process preloads it.
 if IS_LINUX:
@@ -75,6 +75,7 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
     `end_pods` either removes or only stops the pods of one runtime. A runtime that was used has
     left a subdirectory in the data directory; the process runtime's is `pods`.
     """
+    frozen_processes(config.data_dir).resume()  # a frozen container would never exit
     if (config.data_dir / "pods").is_dir():
         await process.cleanup(config, clock, end_pods)
     if await _needs_docker_cleanup(config):

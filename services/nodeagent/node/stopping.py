@@ -6,6 +6,7 @@ from typing import Final
 from pybernetes.logs import get_logger
 from pybernetes.tasks import TaskGroup
 
+from ..host import processes
 from ..pods import termination
 from ..runtime.protocol import ContainerRuntime
 from ..volumes import files
@@ -36,3 +37,8 @@ async def stop_pods(data_dir: Path, runtime: ContainerRuntime) -> None:
     async with TaskGroup() as tasks:
         for uid in running:
             tasks.create_task(runtime.release_network(uid))
+
+
+def frozen_processes(data_dir: Path) -> processes.Record:
+    """Return the record of the processes that a node fault has frozen."""
+    return processes.Record(data_dir / "paused.json")

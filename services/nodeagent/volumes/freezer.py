@@ -9,16 +9,19 @@ A freeze affects the pods that have a PVC, and has four steps:
 3. It pauses the pods' processes. They are recorded in a file first, so that the next node agent can
    resume them if this one is killed.
 4. At its end, it confirms that nobody has resumed them early, and then resumes them.
+
+`pybernetes node pause` freezes all pods by itself, but shares the first two steps.
 """
 
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.client.gate import Gate
 from pybernetes.machinery.errors import Internal, Unavailable
 from pybernetes.uninterrupted import in_thread
 
@@ -28,6 +31,8 @@ from ..runtime.protocol import ContainerRuntime
 RECORD: Final = "frozen.json"
 BUSY_S: Final = 30.0
 """How long a freeze waits for a container that is starting, which includes its image pull."""
+NODE_BUSY_S: Final = 2.0
+"""The same for a node's pause. A start that takes longer is pulling, and freezes with the agent."""
 
 _PV_REMOVAL: Final = ""
 """Stands for the removal of a PV where a pod's UID is expected."""
@@ -41,6 +46,8 @@ class Freezer:
     def __init__(self, runtime: ContainerRuntime, data_dir: Path = Path()) -> None:
         self.pods: Callable[[], Iterable[Pod]] = tuple
         """Returns the node's pods. It returns none until the agent replaces it at startup."""
+        self.node_gate = Gate()
+        """Closed while the whole node is paused."""
         self._runtime = runtime
         self._record = processes.Record(data_dir / RECORD)
         self._lock = asyncio.Lock()
@@ -48,6 +55,7 @@ class Freezer:
         self._freeze_count = 0
         """The number of freezes that have begun."""
         self._node_pause_count = 0
+        """The number of pauses of the whole node that have begun."""
         self._busy: Counter[str] = Counter()
         """The number of active `changing` blocks, by pod UID or `_PV_REMOVAL`."""
         self._block_finished = asyncio.Event()
@@ -77,9 +85,19 @@ class Freezer:
             if not was_frozen and node_pauses_before == self._node_pause_count:
                 return result
 
-    def note_node_pause(self) -> None:
-        """Repeat the probes in progress, because `pybernetes node pause` has frozen all pods."""
+    async def pause_node(self) -> None:
+        """Hold back all work until `resume_node`, and wait briefly for the work in progress."""
         self._node_pause_count += 1
+        self.node_gate.set_closed(True)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(NODE_BUSY_S):
+                while self._busy:
+                    self._block_finished.clear()
+                    await self._block_finished.wait()
+
+    def resume_node(self) -> None:
+        """Undo `pause_node`. The probes that the pause has interrupted are repeated."""
+        self.node_gate.set_closed(False)
 
     @asynccontextmanager
     async def frozen(self) -> AsyncIterator[int]:
@@ -111,6 +129,7 @@ class Freezer:
         return processes.stop(pids, self._record.add, self._runtime.exec_pids(uids))
 
     async def _wait_until_thawed(self, uid: str) -> None:
+        await self.node_gate.wait_open()
         while self._lock.locked() and (uid == _PV_REMOVAL or uid in self._affected_pods()):
             async with self._lock:  # only to wait until the freeze releases it
                 pass

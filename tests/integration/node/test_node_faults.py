@@ -11,6 +11,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from pybernetes.cluster.plan import grpc_access
 from pybernetes.linux.pids import start_time, thread_states
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import archive, busybox
@@ -20,6 +21,7 @@ from tests.support.python_image import IMAGE, ensure_python_image
 from tests.support.requirements import require_runtime
 from tests.support.rootless_user import NO_USER_NAMESPACES, rootless_user
 from tests.support.traces import interfaces, traces
+from tests.support.typed_client import TypedClient, rpc_error, secure_channel
 from tests.support.waiting import until
 
 pytestmark = [
@@ -234,7 +236,13 @@ def test_an_isolated_node_keeps_probing_and_only_administrators_reach_it(nodes):
     assert run(*as_operator, env=nodes.local.environment) == "ok\n"
     nodes.run("node", "isolate", "node-1")
     assert nodes.fetch() == SILENCE
-    refused = attempt(*as_operator, env=nodes.local.environment)
+    with secure_channel(grpc_access(nodes.local.spec)["address"], nodes.local.admin) as channel:
+        client = TypedClient(channel)
+        request = {"namespace": "default", "name": "server"}
+        assert [chunk.text for chunk in client("core.v1.Pods/Logs", request)] == ["run / run\n"]
+        denied = client("core.v1.Pods/Logs", request, impersonate_user="operator")
+        refused = attempt(*as_operator, env=nodes.local.environment)
+        assert "(node-1 is isolated)" in rpc_error(list, denied)[1]
     assert "i/o timeout (node-1 is isolated)" in refused.stderr
     until(nodes.node_readiness, "Unknown")
     assert nodes.kubectl("logs", "server") == "run / run\n"  # no probe has failed
@@ -271,6 +279,17 @@ def test_a_pause_outlasts_all_services_and_down_ends_every_fault(nodes):
     nodes.up()
     assert nodes.run("node") == "No node has a fault.\n"
     until(nodes.fetch, ["ok"], ignoring=(AssertionError,))
+
+
+def test_a_removed_node_takes_its_fault_with_it(two_nodes):
+    two_nodes.run("up", "--nodes=3")
+    two_nodes.start(pod("doomed", "node-3", IDLE))
+    two_nodes.run("node", "pause", "node-3")
+    two_nodes.run("node", "pause", "node-3")  # a repetition finds the agent frozen
+    archive_path = two_nodes.local.data_dir.with_name("saved.tar")
+    assert "while node-3 is paused" in two_nodes.attempt("save", archive_path).stderr
+    two_nodes.run("up", "--nodes=2")
+    assert two_nodes.run("node") == "No node has a fault.\n"
 
 
 def test_what_would_be_incomplete_is_refused_and_changes_nothing(two_nodes):

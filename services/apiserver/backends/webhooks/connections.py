@@ -121,6 +121,8 @@ class Connections:
 
     async def send(self, destination: ConnectionKey, call: Call) -> WebhookResponse:
         """Send a request on an idle or new connection. Raises OSError, Disconnected, ApiError."""
+        if node := destination.upstream.node:  # an idle connection would get past a node fault
+            await self._nodes.wait_reachable(node)
         while True:
             connection = self._take_idle(destination) or await self._connect(destination)
             try:
