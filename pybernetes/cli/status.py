@@ -8,6 +8,7 @@ import orjson
 
 from pybernetes.cluster import control, hints, plan
 from pybernetes.cluster.pki import phases, renewal, rotation_state
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations import status
 from pybernetes.operations.backup import history
 from pybernetes.operations.machines import local
@@ -26,6 +27,15 @@ def add_command(commands: Commands) -> None:
     add = commands.add_for_cluster("status", _status, help).add_argument
     add("-v", "--verbose", action="store_true", help="also show controllers and proxy routes")
     add("--json", action="store_true", help="print JSON")
+
+
+def _format_release(spec: ClusterSpec) -> list[str]:
+    """Return the lines that say which Kubernetes the cluster behaves like, and how strictly."""
+    gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
+    return [
+        f"Kubernetes:   {spec.kubernetes_version}{gates}",
+        f"Strict:       {'yes' if spec.strict else 'no'}",
+    ]
 
 
 def _status(arguments: argparse.Namespace) -> int:
@@ -74,7 +84,6 @@ def _status(arguments: argparse.Namespace) -> int:
         }
         print(orjson.dumps(document).decode())
         return 0
-    gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
     lines = [
         *faults,
         status.format_status(cluster_status),
@@ -82,8 +91,7 @@ def _status(arguments: argparse.Namespace) -> int:
     ]
     if rotation_line := phases.describe(key_rotation):
         lines.append(rotation_line)
-    lines.append(f"Kubernetes:   {spec.kubernetes_version}{gates}")
-    lines.append(f"Strict:       {'yes' if spec.strict else 'no'}")
+    lines += _format_release(spec)
     if not spec.worker:
         lines += history.format_history(spec, backups)
     lines += status.format_grpc(grpc_access).splitlines()

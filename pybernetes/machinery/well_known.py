@@ -21,6 +21,8 @@ MASTER_ROLE = "node-role.kubernetes.io/master"
 # Taints
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
+OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+"""The taint with which an operator declares a node shut down."""
 UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
 DISK_PRESSURE = "node.kubernetes.io/disk-pressure"
 MEMORY_PRESSURE = "node.kubernetes.io/memory-pressure"

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from pybernetes.testbed.core.report import Report as Report
     from pybernetes.testbed.snapshot import Snapshot as Snapshot
 
-    from .async_pyb import AsyncPyb as AsyncPyb
     from .clock import AsyncClock as AsyncClock
     from .clock import Clock as Clock
     from .clusters import Clusters as Clusters
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from .operators import Operator as Operator
     from .pods import AsyncPods as AsyncPods
     from .pods import Pods as Pods
+    from .pyb import AsyncPyb as AsyncPyb
     from .pyb import Cluster as Cluster
     from .pyb import Pyb as Pyb
 
@@ -43,7 +43,7 @@ _MODULES = {
     "AsyncNodes": "nodes",
     "AsyncOperator": "operators",
     "AsyncPods": "pods",
-    "AsyncPyb": "async_pyb",
+    "AsyncPyb": "pyb",
     "Clock": "clock",
     "Cluster": "pyb",
     "Clusters": "clusters",

@@ -318,7 +318,7 @@ class Clusters:
     def claim_node_faults(self) -> Iterator[Callable[[], None]]:
         """For the plugin: yield the teardowns of the node faults since the last call."""
         for cluster in self._clusters:
-            if cluster.used_nodes and (tear_down := cluster.used_nodes.claim()):
+            if tear_down := cluster.nodes.claim():
                 yield tear_down
 
     def close(self) -> None:

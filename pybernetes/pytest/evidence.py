@@ -63,7 +63,7 @@ def _node_faults(cluster: "Cluster") -> list[str]:
     if spec is None:
         return []
     active = [hints.for_cluster(line, spec.data_dir) for line in status.describe_faults(spec)]
-    return active + (cluster.used_nodes.describe_healed() if cluster.used_nodes else [])
+    return active + cluster.nodes.describe_healed()
 
 
 def _exits(spec: ClusterSpec | None) -> list[str]:

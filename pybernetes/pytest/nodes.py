@@ -25,8 +25,6 @@ from .forms import Selector, invalid, selector_of, with_usage
 
 RECOVERY_S: Final = 120.0
 """How long a healed node may take to become Ready."""
-OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
-"""The taint with which a user declares a node dead. No controller removes it."""
 
 _READINESS_TAINTS: Final = (well_known.NOT_READY, well_known.UNREACHABLE)
 
@@ -257,8 +255,8 @@ def _has_recovered(node: Json | None) -> bool:
 
 
 async def _return_to_service(client: ObjectsClient, name: str, node: Json) -> None:
-    """Remove the taint OUT_OF_SERVICE, as an administrator does once a node is back."""
+    """Remove the out-of-service taint, which no controller does once a node is back."""
     taints = _taints_of(node)
-    remaining = [taint for taint in taints if taint["key"] != OUT_OF_SERVICE]
+    remaining = [taint for taint in taints if taint["key"] != well_known.OUT_OF_SERVICE]
     if remaining != taints:
         await client.patch_raw(Node.resource, name, {"spec": {"taints": remaining}})

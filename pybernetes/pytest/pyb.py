@@ -11,11 +11,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import replace
-from functools import wraps
 from pathlib import Path
 from secrets import token_hex
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Self, overload
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from pybernetes.client.kinds import T
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
@@ -27,21 +26,25 @@ from pybernetes.testbed.operator import settle
 
 from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
-from .async_pyb import AsyncPyb as AsyncPyb
 from .background import Background, run_while_alive
-from .clock import Clock
+from .clock import AsyncClock, Clock
 from .event_reader import EventReader
+from .faults import Faults, Requests
 from .forms import Selector, seconds, with_usage
+from .methods import async_method, blocking_method
 from .namespace import SETTLE_S, WAIT_S, Namespace
-from .pyb_base import Method, P, PybBase, R, Until
+from .nodes import AsyncNodes, Nodes
 from .summary import Summary
 
 if TYPE_CHECKING:
     from pybernetes.client.settle import Components
     from pybernetes.testbed.snapshot import Snapshot
 
-    from .nodes import Nodes
-    from .pods import Pods
+    from .pods import AsyncPods, Pods
+
+R = TypeVar("R")
+Until = str | Callable[[R], object]
+
 
 TEST_ERRORS = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
 """Errors that tests cause, shown without internal frames; others keep their full traceback."""
@@ -84,8 +87,8 @@ class Cluster:
         self._components: Components | None = None
         self.operators: list[teardown.StartedOperator] = []
         self.event_reader = EventReader(summary or Summary(), spec, self.access, self._exit_stack)
-        self.used_nodes: Nodes | None = None
-        """The value of `nodes`, once a test has asked for it."""
+        self.nodes = Nodes(self)
+        """Stops, pauses, isolates and heals nodes with their pods."""
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -184,15 +187,6 @@ class Cluster:
         return Clock(self, self._clock)
 
     @property
-    def nodes(self) -> "Nodes":
-        """Stops, pauses, isolates and heals nodes with their pods."""
-        from .nodes import Nodes
-
-        if self.used_nodes is None:
-            self.used_nodes = Nodes(self)
-        return self.used_nodes
-
-    @property
     def authority(self) -> Path | None:
         """The directory of the CA that signs client certificates, if it is available."""
         return None if self.spec is None else self.spec.pki
@@ -235,10 +229,9 @@ class Cluster:
 
     def close(self) -> None:
         """Stop the cluster. Raises ClusterError if it had crashed."""
-        has_crashed = self._life is not None and self._life.done()
         try:
-            if self.used_nodes is not None and not has_crashed:
-                self.used_nodes.close(waits=self._end is None)  # only if the cluster stays up
+            if self._life is None or not self._life.done():
+                self.nodes.close(waits=self._end is None)  # only if the cluster stays up
         finally:
             self._background.run(self._close())
 
@@ -272,19 +265,120 @@ class Cluster:
         self.close()
 
 
-def _blocking_method(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]:
-    """Turn a coroutine of `Namespace` into a method of `Pyb`."""
+class _Common:
+    """The properties shared by `Pyb` and `AsyncPyb`."""
 
-    @wraps(method)
-    def call(self: "Pyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def __init__(self, of: Namespace[Cluster]) -> None:
+        self._operations = of
+
+    @property
+    def cluster(self) -> Cluster:
+        """The cluster that contains the namespace."""
+        return self._operations.cluster
+
+    @property
+    def namespace(self) -> str:
+        """The name of the namespace."""
+        return self._operations.name
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The path of an administrator kubeconfig that defaults to this namespace."""
+        return self._operations.kubeconfig
+
+    @property
+    def faults(self) -> Faults:
+        """Makes the requests and watches of this namespace's operators fail or wait."""
+        return Faults(self._operations)
+
+    @property
+    def requests(self) -> Requests:
+        """The requests that this namespace's operators have made."""
+        return Requests(self._operations)
+
+
+@with_usage  # a call with wrong arguments then shows the method's parameters
+class AsyncPyb(_Common):
+    """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
+
+    @property
+    def clock(self) -> AsyncClock:
+        """The cluster's time, like `Pyb.clock`."""
+        return AsyncClock(self.cluster.clock)
+
+    @property
+    def nodes(self) -> AsyncNodes:
+        """Makes nodes fail, like `Pyb.nodes`."""
+        return AsyncNodes(self.cluster.nodes)
+
+    @property
+    def pods(self) -> "AsyncPods":
+        """Controls fake pods, like `Pyb.pods`."""
+        from .pods import AsyncPods
+
+        return AsyncPods(self._operations)
+
+    @overload
+    async def get(self, kind: type[T], name: str) -> T: ...
+    @overload
+    async def get(self, kind: str, name: str = "") -> Json: ...
+    async def get(self, kind: Any, name: str = "") -> Any:
+        """Return an object, like `Pyb.get`."""
         __tracebackhide__ = True
-        return self.cluster.run(method(self._operations, *args, **kwargs))
+        return await self.cluster.arun(self._operations.get(kind, name))
 
-    return call
+    @overload
+    async def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
+    @overload
+    async def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
+    async def list(self, kind: Any, selector: Selector = "") -> Any:
+        """Return the objects of a kind, like `Pyb.list`."""
+        __tracebackhide__ = True
+        return await self.cluster.arun(self._operations.list(kind, selector))
+
+    @overload
+    async def wait(
+        self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
+    ) -> T: ...
+    @overload
+    async def wait(
+        self,
+        kind: str,
+        name: Until[Json] = "",
+        until: Until[Json] = "",
+        *,
+        timeout_s: float | str = ...,
+    ) -> Json: ...
+    async def wait(
+        self, kind: Any, name: Any = "", until: Any = "", *, timeout_s: float | str = WAIT_S
+    ) -> Any:
+        """Wait until an object meets a condition and return it, like `Pyb.wait`."""
+        __tracebackhide__ = True
+        return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
+
+    async def snapshot(self, *, volumes: bool = False) -> "Snapshot":
+        """Return a copy of the cluster's objects, like `Pyb.snapshot`."""
+        __tracebackhide__ = True
+        return await self.cluster.arun(self.cluster.snapshot_in(self.namespace, volumes=volumes))
+
+    apply = async_method(Namespace.apply)
+    patch = async_method(Namespace.patch)
+    delete = async_method(Namespace.delete)
+    settle = async_method(Namespace.settle)
+    logs = async_method(Namespace.logs)
+    exec = async_method(Namespace.exec)
+    kubectl = async_method(Namespace.kubectl)
+    helm = async_method(Namespace.helm)
+    build = async_method(images.build)
+    load = async_method(images.load)
+    operator = async_method(operators.async_operator)
+    explore = async_method(explore.explore)
+    address = async_method(Namespace.address)
+    kubeconfig_of = async_method(Namespace.kubeconfig_of)
 
 
 @with_usage
-class Pyb(PybBase):
+class Pyb(_Common):
     """One namespace of a cluster, with the operations that a test needs.
 
     As a context manager, it deletes the namespace on exit; the fixture does that itself.
@@ -301,7 +395,7 @@ class Pyb(PybBase):
         return self.cluster.clock
 
     @property
-    def nodes(self) -> "Nodes":
+    def nodes(self) -> Nodes:
         """Makes the cluster's nodes fail: `with pyb.nodes.stop("node-2"):`."""
         return self.cluster.nodes
 
@@ -370,21 +464,21 @@ class Pyb(PybBase):
         __tracebackhide__ = True
         return self.cluster.run(self.cluster.snapshot_in(self.namespace, volumes=volumes))
 
-    apply = _blocking_method(Namespace.apply)
-    patch = _blocking_method(Namespace.patch)
-    delete = _blocking_method(Namespace.delete)
-    settle = _blocking_method(Namespace.settle)
-    logs = _blocking_method(Namespace.logs)
-    exec = _blocking_method(Namespace.exec)
-    kubectl = _blocking_method(Namespace.kubectl)
-    helm = _blocking_method(Namespace.helm)
-    build = _blocking_method(images.build)
-    load = _blocking_method(images.load)
-    operator = _blocking_method(operators.operator)
-    explore = _blocking_method(explore.explore)
-    address = _blocking_method(Namespace.address)
-    kubeconfig_of = _blocking_method(Namespace.kubeconfig_of)
-    close = _blocking_method(Namespace.close)
+    apply = blocking_method(Namespace.apply)
+    patch = blocking_method(Namespace.patch)
+    delete = blocking_method(Namespace.delete)
+    settle = blocking_method(Namespace.settle)
+    logs = blocking_method(Namespace.logs)
+    exec = blocking_method(Namespace.exec)
+    kubectl = blocking_method(Namespace.kubectl)
+    helm = blocking_method(Namespace.helm)
+    build = blocking_method(images.build)
+    load = blocking_method(images.load)
+    operator = blocking_method(operators.operator)
+    explore = blocking_method(explore.explore)
+    address = blocking_method(Namespace.address)
+    kubeconfig_of = blocking_method(Namespace.kubeconfig_of)
+    close = blocking_method(Namespace.close)
 
     def __enter__(self) -> Self:
         return self

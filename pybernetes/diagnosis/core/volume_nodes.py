@@ -67,17 +67,21 @@ def _check_volume(inquiry: Inquiry, volume: PersistentVolume) -> Cause | None:
         return None
     if holders:
         return nodes.check_ready(inquiry, min(node.metadata.name for node in holders))
-    hostnames = [
-        hostname
-        for term in terms
-        for requirement in term.match_expressions
-        if (requirement.key, requirement.operator) == (well_known.HOSTNAME, "In")
-        for hostname in requirement.values
-    ]
+    hostname = _first_hostname(terms)
     # If the Node exists, only its labels do not match.
-    if not hostnames or inquiry.snapshot.get(Node, "", hostnames[0]):
+    if not hostname or inquiry.snapshot.get(Node, "", hostname):
         return None
-    return _missing_node_cause(inquiry, hostnames[0])
+    return _missing_node_cause(inquiry, hostname)
+
+
+def _first_hostname(terms: tuple[NodeSelectorTerm, ...]) -> str:
+    """Return the first hostname that a node affinity asks for; "" if it asks for none."""
+    for term in terms:
+        for requirement in term.match_expressions:
+            is_hostname = (requirement.key, requirement.operator) == (well_known.HOSTNAME, "In")
+            if is_hostname and requirement.values:
+                return requirement.values[0]
+    return ""
 
 
 def _number_of(node_name: str) -> int:

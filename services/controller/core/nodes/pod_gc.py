@@ -10,6 +10,7 @@ from typing import TypeAlias
 from pybernetes.api.core_v1 import Node, Pod, PodStatus
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.well_known import OUT_OF_SERVICE
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
@@ -24,9 +25,6 @@ QUARANTINE = timedelta(seconds=40)
 
 BURST = 500
 """The most deletions in one reconcile."""
-
-OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-"""The taint with which an operator declares a node shut down."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 from datetime import UTC, datetime, timedelta
 
 import msgspec
+from hypothesis import given
+from hypothesis import strategies as st
 
 from pybernetes.api.core_v1 import Lifecycle, Pod
 from pybernetes.services.nodeagent.core.simulated.addresses import PODS_MAX, Block
@@ -116,3 +118,20 @@ def test_node_allocates_distinct_pod_ips_and_reuses_released_ones() -> None:
     assert len({block.address(each) for each in offsets} | {block.node_ip}) == PODS_MAX + 1
     block.release(offsets[5])
     assert block.take() == offsets[5]
+
+
+@given(st.lists(st.tuples(st.booleans(), st.integers(0, 2)), max_size=10))
+def test_a_container_restarts_once_for_each_boot_however_often_it_is_synced(
+    steps: list[tuple[bool, int]],
+) -> None:
+    running = msgspec.structs.replace(pod(), status=advance(pod(), Behaviour(), IPS, NOW).status)
+    now = NOW
+    reboots = 0
+    for is_reboot, delay_s in steps:
+        reboots += is_reboot
+        now += timedelta(seconds=delay_s)
+        boot = f"boot-{reboots}" if reboots else ""
+        assert is_steady(running, Behaviour(), boot) != is_reboot
+        state = advance(running, Behaviour(), IPS, now, boot)
+        running = msgspec.structs.replace(running, status=state.status)
+        assert (state.status.container_statuses[0].restart_count, ready(state)) == (reboots, True)
