@@ -124,7 +124,8 @@ def test_node_allocates_distinct_pod_ips_and_reuses_released_ones() -> None:
 def test_a_container_restarts_once_for_each_boot_however_often_it_is_synced(
     steps: list[tuple[bool, int]],
 ) -> None:
-    running = msgspec.structs.replace(pod(), status=advance(pod(), Behaviour(), IPS, NOW).status)
+    new = pod(restartPolicy="Always")
+    running = msgspec.structs.replace(new, status=advance(new, Behaviour(), IPS, NOW).status)
     now = NOW
     reboots = 0
     for is_reboot, delay_s in steps:
