@@ -1,6 +1,7 @@
 """Runs chaos seeds sequentially and keeps the logs of failed runs."""
 
 import argparse
+import os
 import shutil
 import signal
 import sys
@@ -11,7 +12,7 @@ from pathlib import Path
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import crashes
 from pybernetes.operations.chaos.report import format_table
-from pybernetes.operations.chaos.schedule import DISK, KILL
+from pybernetes.operations.chaos.schedule import DISK, KILL, NODE_KINDS
 from pybernetes.operations.faults import SUPERVISOR
 from pybernetes.testing.robustness.__main__ import parse_seeds
 from tests.support.requirements import remedy, unmet
@@ -33,6 +34,7 @@ def main() -> int:
     if arguments.runtime == "docker" and (missing := unmet("docker")):
         _echo(f"RUNTIME=docker needs more: {remedy(missing)}")
         return 1
+    has_pod_networks = os.geteuid() == 0 or arguments.rootless_network == "isolated"
     for seed in arguments.seeds:
         plan = Plan(
             seed,
@@ -40,8 +42,12 @@ def main() -> int:
             arguments.runtime,
             planted=planted,
             transport=arguments.transport,
+            rootless_network=arguments.rootless_network,
+            node_kinds=NODE_KINDS if has_pod_networks else (),
         )
         note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
+        if not has_pod_networks:
+            note += " (no node faults: they need ROOTLESS_NETWORK=isolated)"
         _echo(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
         try:
@@ -73,6 +79,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=60, help="of faults, in each run")
     parser.add_argument("--runtime", choices=("process", "docker"), default="process")
     parser.add_argument("--transport", choices=("h2", "grpcio"), default="")
+    parser.add_argument("--rootless-network", choices=("host", "isolated"), default="")
     parser.add_argument(
         "--plant", choices=("", *CHECKERS), default="", help="a bug that breaks this invariant"
     )

@@ -71,6 +71,8 @@ class Plan:
     """Bugs to inject into the cluster's code, each named after the invariant that it violates."""
     transport: str = ""
     """The transport; empty selects the default of `pybernetes up`."""
+    rootless_network: str = ""
+    """The flag of `pybernetes up`; node faults need root or `isolated`."""
     reboots: tuple[str, ...] = (DOWN, POWER_LOSS)
     """How the whole cluster is stopped, each once between two bursts of faults."""
     node_kinds: tuple[str, ...] = NODE_KINDS
@@ -124,6 +126,8 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         if DISK in plan.kinds:
             stack.enter_context(small_disk(disk))
         up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
+        if plan.rootless_network:
+            up += (f"--rootless-network={plan.rootless_network}",)
         faults.run(*up, command=plan.command)
         spec = cluster.spec
         stack.callback(faults.run, "down", data_dir_flag, "--purge")
