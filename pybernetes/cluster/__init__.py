@@ -8,6 +8,7 @@ What a cluster is:
     spec_changes                      what the flags of `up` change in a saved spec
     settings, setting_types           the flags of `up` that the spec remembers
     plan, node_timeouts               the processes, with their flags and addresses
+    node_networks                     which clusters give each node its own network
     networks, ports                   choose free CIDRs and ports
     pki, kubeconfig                   CAs, certificates and kubeconfigs
 

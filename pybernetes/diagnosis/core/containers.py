@@ -21,7 +21,7 @@ from pybernetes.machinery import host_restrictions
 
 from . import changes, probes, run_events, shared_ports, start_errors, steps, tracer
 from .findings import LogRequest, Ref
-from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, pluralize
+from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, pluralize, shares_machine_ports
 from .probes import ContainerRun
 
 RECOVERY_MIN: Final = timedelta(seconds=10)
@@ -124,7 +124,7 @@ def _cause_of_exit(
         container.name,
         previous=is_running,
         traced_because=traced_because,
-        has_host_network=pod.spec.host_network,
+        has_host_network=shares_machine_ports(inquiry, pod),
     )
     count = status.restart_count
     restart_evidence = [f"It has restarted {pluralize(count, 'time')}."] if count else []

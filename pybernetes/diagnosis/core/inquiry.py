@@ -9,7 +9,8 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple, TypeVar
 
-from pybernetes.api.core_v1 import Event
+from pybernetes.api.core_v1 import Event, Node, Pod
+from pybernetes.contracts import node_agents
 
 from .findings import ERROR, WARNING, LogRequest, Object, Ref, Severity
 from .snapshot import Snapshot
@@ -215,3 +216,11 @@ def abbreviate(names: Iterable[str]) -> str:
 def pluralize(number: int, noun: str) -> str:
     """Return `1 pod` or `2 pods`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+def shares_machine_ports(inquiry: Inquiry, pod: Pod) -> bool:
+    """Return whether a pod has hostNetwork on a node that has no network of its own."""
+    if not pod.spec.host_network:
+        return False
+    node = inquiry.snapshot.get(Node, "", pod.spec.node_name)
+    return node is None or node_agents.OWN_NETWORK not in node.metadata.annotations

@@ -36,6 +36,7 @@ from .inquiry import (
     last_transition,
     message_of,
     seconds,
+    shares_machine_ports,
 )
 
 READINESS_GRACE_S: Final = 10
@@ -269,6 +270,6 @@ def _probe_cause(
             run.container.name,
             previous=False,
             traced_because=traced_because,
-            has_host_network=run.pod.spec.host_network,
+            has_host_network=shares_machine_ports(inquiry, run.pod),
         ),
     )

@@ -1,7 +1,8 @@
 """The rule of `pybernetes why` for `hostNetwork` pods that compete for a port across nodes.
 
 Pybernetes can run several nodes on one machine. The scheduler treats their host ports as separate,
-but they are all that machine's, so the second pod that listens on a port fails.
+but they are all that machine's, so the second pod that listens on a port fails. That does not
+apply to the nodes of a strict cluster, if they have their own networks.
 
 A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 A `Finding` is a problem as the user sees it. The `Inquiry` holds the snapshot of the cluster that
@@ -18,7 +19,7 @@ from pybernetes.contracts.node_agents import machine_part
 
 from . import changes, probes, steps
 from .findings import Finding, LogRequest, Ref
-from .inquiry import Cause, Inquiry, clamp_time
+from .inquiry import Cause, Inquiry, clamp_time, shares_machine_ports
 from .probes import ContainerRun
 
 FAILED_START_DURATION_MAX: Final = timedelta(seconds=30)
@@ -32,7 +33,7 @@ _SHARED_PORTS_EXPLANATION: Final = (
 )
 _ADVICE: Final = (
     "Make the container listen only on its node's address (fieldRef: status.hostIP),"
-    " or remove hostNetwork"
+    " remove hostNetwork, or use a strict cluster with the process runtime"
 )
 
 Port = tuple[int, str]
@@ -56,7 +57,7 @@ def check(
     """
     has_failed = termination.reason == "Error" and termination.exit_code in _PROGRAM_EXIT_CODES
     if not (
-        run.pod.spec.host_network
+        shares_machine_ports(inquiry, run.pod)
         and has_failed
         and probes.run_duration(termination) <= FAILED_START_DURATION_MAX
     ):

@@ -6,12 +6,14 @@
 from collections.abc import Iterator
 from typing import Final
 
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import (
     NO_BRIDGE_FILTER,
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
+    RESTART,
     USE_FULL,
     USE_ROOT,
     Restriction,
@@ -19,6 +21,8 @@ from pybernetes.machinery.host_restrictions import (
 
 PREFIX: Final = "Not strict: "
 """The start of each line. The pytest plugin finds the lines in the output of `up` by it."""
+SHARED_PORTS: Final = "hostNetwork pods share the machine's ports"
+NO_CLUSTER_NETWORK: Final = "reach no cluster DNS, pod IP or private ClusterIP"
 EARLY_ACCEPT: Final = "connect() to a Service succeeds even if its pod refuses"
 EARLY_ACCEPT_ON_HOST: Final = (
     "connect() from the host to a Service succeeds even if its pod refuses"
@@ -48,7 +52,8 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
     if not spec.privileged and rootless_network.failure(spec.run):
         lacks = "pods have no isolation, resource limits, NetworkPolicies or private pod IPs"
         kept_volumes = "an image's VOLUME below a mount keeps its files"
-        yield _why_no_namespaces(spec).with_effect(f"{lacks}, {kept_volumes}, and {EARLY_ACCEPT}")
+        effect = f"{lacks}, {SHARED_PORTS}, {kept_volumes}, and {EARLY_ACCEPT}"
+        yield _why_no_namespaces(spec).with_effect(effect)
         return
     if no_cgroups := host_isolation.cgroup_restriction():
         yield no_cgroups.with_effect("CPU and memory limits are not enforced")
@@ -58,10 +63,22 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
     if early_accept := connect_restriction(spec):
         yield early_accept
+    if not spec.has_node_networks:
+        unreachable = "" if spec.privileged else f", and {NO_CLUSTER_NETWORK}"
+        yield _why_no_node_networks(spec).with_effect(SHARED_PORTS + unreachable)
     if not spec.privileged:
-        unreachable = "hostNetwork pods reach no cluster DNS, pod IP or private ClusterIP"
-        rootless = Restriction("the cluster is rootless", USE_ROOT)
-        yield rootless.with_effect(f"{unreachable}, and {EARLY_ACCEPT_ON_HOST}")
+        yield Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
+
+
+def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
+    """Return why the nodes of a cluster with a pod network have no networks of their own."""
+    if spec.machine or spec.api_address != LOOPBACK:
+        cause = "other machines can join this cluster"
+        return Restriction(cause, "pybernetes up --strict --name other")
+    if spec.privileged and spec.runtime != "process":
+        cause = "only the process runtime gives each node a network"
+        return Restriction(cause, "pybernetes up --strict --runtime process --name other")
+    return Restriction("an earlier version has started this cluster", RESTART)
 
 
 def _why_no_namespaces(spec: ClusterSpec) -> Restriction:

@@ -39,7 +39,8 @@ def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Rout
         for claim in node.claims:
             is_wildcard = claim.address == ANY_IP
             address = node.address if is_wildcard else claim.address
-            is_on_node_loopback = is_wildcard or claim.address == LOOPBACK
+            # A claim without a pod's UID is a port mapping of `pybernetes kind`, only for the host.
+            is_on_node_loopback = claim.uid and claim.address in (ANY_IP, LOOPBACK)
             result = _route(claim, address, node.address if is_on_node_loopback else "")
             if isinstance(result, Route) and result.front in used:
                 result = Refusal(claim.pod, f"{result.front} is already in use", claim.uid)

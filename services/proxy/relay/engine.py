@@ -19,7 +19,8 @@ backend reaches the client as a reset. The kernel also answers keepalive probes.
 import asyncio
 import select
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 
 from pybernetes.logs import get_logger
 
@@ -34,6 +35,7 @@ from .sides import BalancerOf, Dial, Listener, Side
 from .silences import Silences
 from .sockets import HOST, Network, Place, has_been_connected, keep_alive
 from .streams import Streams
+from .wire import close_silently_later
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
@@ -151,6 +153,25 @@ class Engine:
         """Return whether a socket is one of the relay's listeners, and the wire sees its SYNs."""
         listener = self._listeners.get(sock.fileno())
         return listener is not None and listener.address is not None
+
+    def forget_connections(self, local_ips: Collection[str]) -> None:
+        """End the connections of the nodes whose networks are gone, as a reboot would.
+
+        Neither end is told. Each gets a reset when it next sends a packet, or at once if the wire
+        does not reach it.
+        """
+        for client in list(self._sides.values()):
+            backend_side = client.peer
+            if client.backend is not None or backend_side is None:
+                continue
+            if client.sock.getsockname()[0] not in local_ips:
+                continue
+            for side in (client, backend_side):
+                if side.is_on_wire:
+                    with suppress(OSError):  # it has ended already
+                        close_silently_later(side.sock)
+            self._streams.reset(client)
+        self._streams.close_sockets()
 
     def review_cuts(self) -> None:
         """Cut the connections that `network.judge` does not admit, and heal the others."""

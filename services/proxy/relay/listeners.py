@@ -155,6 +155,7 @@ class Listeners:
             for place in closers.keys() - places:
                 closers.pop(place)()
             self._open_front(front)
+        self._engine.forget_connections(node_ips)
         self._retry_later()
 
     def freeze(self) -> None:

@@ -30,7 +30,7 @@ WAIT_S = 120
 PORT = 9100
 NODES = ("node-1", "node-2")
 SERVER = f"""
-import socket, threading
+import os, signal, socket, threading
 def reply(client):
     return f"{{socket.gethostname()}} {{client[0]}}".encode()
 def serve_udp(udp=socket.socket(type=socket.SOCK_DGRAM)):
@@ -39,12 +39,14 @@ def serve_udp(udp=socket.socket(type=socket.SOCK_DGRAM)):
         client = udp.recvfrom(99)[1]
         udp.sendto(reply(client), client)
 threading.Thread(target=serve_udp).start()
-server = socket.create_server(("", {PORT}))
-while True:
-    connection, client = server.accept()
+def serve(connection, client):
     with connection:
         if connection.recv(9999):
             connection.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + reply(client))
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+server = socket.create_server(("", {PORT}))
+while True:
+    threading.Thread(target=serve, args=server.accept()).start()
 """
 """Answers with its hostname and its client's IP."""
 CLIENT = """
@@ -183,6 +185,11 @@ def get(host: str, port: int) -> str:
         return connection.getresponse().read().decode()
     finally:
         connection.close()
+
+
+def request(connection: socket.socket) -> bytes:
+    connection.sendall(b"GET /")
+    return connection.recv(1)
 
 
 def host_state() -> list[str]:
@@ -328,6 +335,34 @@ def test_node_networks_outlive_a_killed_process(lab: Lab, process: str):
     lab.wait_connected()
     assert lab.namespaces() == before
     assert lab.pyb.get("pod", "host-2")["status"]["containerStatuses"][0]["restartCount"] == 0
+
+
+def test_an_isolated_node_takes_its_ports_along(lab: Lab):
+    node_ip = lab.spec.node_ip(2)
+    ports = (PORT, lab.host_port, lab.node_port("web"))
+    lab.run("node", "isolate", "node-2")
+    try:
+        from_outside = (f"syn:{node_ip}:{port}" for port in ports)
+        assert lab.ask("host-1", *from_outside) == ["TimeoutError"] * len(ports)
+        from_inside = (f"tcp:{node_ip}:{port}" for port in ports)
+        assert lab.servers("host-2", *from_inside) == ["node-2", "web-2", "web-2"]
+    finally:
+        lab.run("node", "heal")
+    lab.wait_connected()
+
+
+def test_a_node_that_boots_has_forgotten_its_connections(lab: Lab):
+    node_ip = lab.spec.node_ip(2)
+    lab.pyb.apply(service("near", "web-1"))
+    lab.pyb.settle()
+    before = lab.namespaces()
+    with socket.create_connection((node_ip, lab.node_port("near")), WAIT_S) as connection:
+        lab.run("node", "stop", "node-2")
+        lab.run("node", "heal")
+        until(lambda: len(lab.namespaces().items() - before.items()), 1)
+        lab.wait_connected()
+        with pytest.raises(ConnectionResetError):
+            request(connection)
 
 
 def test_a_new_holder_gets_new_node_networks(lab: Lab):

@@ -55,7 +55,6 @@ def dns_policy_default_is_not_the_default(app: Application) -> None:
           args: [kubernetes.default.svc.cluster.local]
     """,
     symptom=NOT_RESOLVED,
-    limit="hostNetwork pods reach no cluster DNS",
 )
 def host_network_loses_cluster_dns(app: Application) -> None:
     """A pod on the host's network uses the node's DNS server, unless it asks for the cluster's."""

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pybernetes.contracts.node_agents import OWN_NETWORK
 from pybernetes.diagnosis.evidence import with_log
 from tests.support.scenes import Scene, brief, condition, crashing, exited, running
 
@@ -10,13 +11,13 @@ CRASHES = ["error CrashLoopBackOff Pod/exporter-2"]
 IN_USE = ["listen tcp 0.0.0.0:9100: bind: address already in use"]
 
 
-def add_node(scene, name, boot="boot", address="192.0.2.1"):
+def add_node(scene, name, boot="boot", address="192.0.2.1", **more):
     status = {
         "conditions": [condition("Ready", "True")],
         "nodeInfo": {"bootID": boot},
         "addresses": [{"type": "ExternalIP", "address": address}],
     }
-    scene.add("Node", name, status=status)
+    scene.add("Node", name, status=status, **more)
 
 
 def add_pod(scene, number, status=None, port=9100, protocol="TCP", has_host_network=True, **more):
@@ -89,3 +90,14 @@ def test_a_late_exit_a_signal_or_a_missing_command_has_another_cause(status):
 def test_the_log_shows_a_conflict_on_an_undeclared_port(has_host_network, log, is_named):
     [finding] = findings(crashing(), port=1, has_host_network=has_host_network)
     assert ("hostNetwork" in with_log(finding, log).evidence[-1]) == is_named
+
+
+def test_nodes_with_their_own_networks_share_no_ports():
+    scene = Scene()
+    for name in ("node-1", "node-2"):
+        add_node(scene, name, meta={"annotations": {OWN_NETWORK: "true"}})
+    add_pod(scene, 1)
+    add_pod(scene, 2, crashing())
+    [finding] = scene.everything()
+    assert brief([finding]) == CRASHES
+    assert with_log(finding, IN_USE).steps == finding.steps
