@@ -214,7 +214,7 @@ class Injector:
         while launch.exists(self._spec):  # `down` ends all faults
             try:
                 await asyncio.to_thread(node_faults.heal, self._spec, names)
-            except ClusterError as error:
+            except (ClusterError, OSError) as error:
                 if time.monotonic() > deadline_s:
                     # An interrupted run would not report the exception.
                     self.log_progress(f"cannot heal {format_names(names)}: {error}")
@@ -305,7 +305,7 @@ async def _begin(step: Callable[[], Awaitable[T]]) -> T:
     while True:
         try:
             return await step()
-        except (ApiError, ClusterError) as error:
+        except (ApiError, ClusterError, OSError) as error:  # OSError: the disk is full
             if time.monotonic() > deadline_s:
                 raise Skipped(str(error)) from error
         await asyncio.sleep(POLL_S)

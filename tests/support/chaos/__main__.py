@@ -94,6 +94,10 @@ def _verdict(result: Result, by_invariant: dict[str, list[str]]) -> str:
         f" {result.jobs} Jobs, {result.rollouts} rollouts, {result.bad_releases} bad releases,"
         f" {result.force_deletions} force deletions; converged: {after}"
     ]
+    if overlaps := sum(event == "ordinal-twice" for event, _ in history.witnessed):
+        lines.append(
+            f"  a StatefulSet's pod started beside another of its ordinal: {overlaps} times"
+        )
     lines += [f"  last to converge: {text}" for text in history.last_awaited[:SHOWN_MAX]]
     for name, texts in by_invariant.items():
         lines += [f"  {name} is broken: {text}" for text in texts[:SHOWN_MAX]]
