@@ -25,7 +25,7 @@ import random
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, closing
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pybernetes.api.core_v1 import Service as KubeService
 from pybernetes.client.callers import Callers
@@ -87,6 +87,9 @@ from .sync.service_warnings import ServiceWarnings
 from .sync.syncs import Syncs
 from .tasks import Writers
 
+if TYPE_CHECKING:
+    from .relay.rootless import BothNetworks
+
 FIELD_MANAGER = "kube-proxy"
 
 log = get_logger("app")
@@ -120,7 +123,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     syncs = Syncs(clock)
     bound = Bound()
     predecessor = Predecessor.find(bound)
-    network = _create_network(config, rootless, bound, resources)
+    both_networks = None if rootless is None else _create_both_networks(rootless, bound)
+    network = both_networks or _create_host_network(config, bound, resources)
+    _open_pod_network(network, config, rootless, resources)
     proxy = _create_shared_parts(config, client, tasks, network)
     if predecessor is not None:
         proxy.engine.share_listeners(True)
@@ -129,11 +134,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     listeners = routing.listeners
     http_routes = routing.http_routes
     dns = _create_dns_servers(proxy, routing.zone, rootless)
-    if rootless is not None:
-        from .relay.rootless import BothNetworks
-
-        assert isinstance(network, BothNetworks)
-        network.relay_egress(proxy.engine, listeners, config)
+    if both_networks is not None:
+        both_networks.relay_egress(proxy.engine, listeners, config)
     policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
@@ -215,6 +217,7 @@ def _create_routing(
         on_bind_error,
         port_rules,
         is_strict=config.strict,
+        report_failure=failure_events.record,
     )
     listeners.on_departure = failure_events.on_departure
     resources.callback(listeners.stop)
@@ -300,17 +303,16 @@ def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None
     proxy.writers.start(firewall.run(), "firewall")
 
 
-def _create_network(
-    config: Config, rootless: RootlessNetwork | None, bound: Bound, resources: AsyncExitStack
-) -> Network:
-    """Create the source of sockets in the host's network and, if there is one, the pods' own."""
-    network: Network
-    if rootless is None:
-        network = _create_host_network(config, bound, resources)
-    else:
-        from .relay.rootless import BothNetworks  # most proxies have one network
+def _create_both_networks(rootless: RootlessNetwork, bound: Bound) -> "BothNetworks":
+    from .relay.rootless import BothNetworks  # most proxies have one network
 
-        network = BothNetworks(rootless, bound)
+    return BothNetworks(rootless, bound)
+
+
+def _open_pod_network(
+    network: Network, config: Config, rootless: RootlessNetwork | None, resources: AsyncExitStack
+) -> None:
+    """Give `network` the nodes' own networks and the wire, where the cluster has them."""
     if config.node_networks is not None:
         from .relay.node_networks import NodeSockets  # only a strict cluster has them
 
@@ -326,7 +328,6 @@ def _create_network(
             )
         if config.data_dir is not None:
             _mark_wire(config.data_dir, is_missing=network.wire is None)
-    return network
 
 
 def _mark_wire(data_dir: Path, *, is_missing: bool) -> None:

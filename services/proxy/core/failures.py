@@ -29,6 +29,8 @@ class Failure(NamedTuple):
     is_hidden: bool
     """Whether another backend takes over. A UDP client still loses the refused datagram."""
     connection_count: int = 1
+    is_cut: bool = False
+    """Whether a node fault has kept the client from the backend."""
 
 
 class Report(NamedTuple):
@@ -138,6 +140,9 @@ def _cause(failure: Failure, current_slices: Sequence[EndpointSlice]) -> str:
     if listed is None:  # a UDP flow can outlast its endpoint
         return f"endpoint {address} has left the Service, and {symptom}."
     pod = pod_name(listed)
+    if failure.is_cut:
+        subject = f"pod {pod}" if pod else f"endpoint {address}"
+        return f"{subject} was cut off by a node fault while it was Ready. Let the client retry."
     if not pod:
         return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
     endpoint = find_endpoint(current_slices, failure.backend)

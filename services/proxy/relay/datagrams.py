@@ -44,6 +44,7 @@ class _Flow:
         "backend",
         "backend_sock",
         "client",
+        "client_ip",
         "front",
         "has_response",
         "is_cut",
@@ -52,10 +53,16 @@ class _Flow:
     )
 
     def __init__(
-        self, front: socket.socket, client: Address, backend_sock: socket.socket, backend: Backend
+        self,
+        front: socket.socket,
+        client: Address,
+        client_ip: str,
+        backend_sock: socket.socket,
+        backend: Backend,
     ) -> None:
         self.front = front
         self.client = client
+        self.client_ip = client_ip
         self.backend_sock = backend_sock
         self.backend = backend
         self.has_response = False
@@ -67,15 +74,23 @@ class _Flow:
 class Datagrams:
     """Carries datagrams between clients and backends."""
 
-    def __init__(self, load: Load, outliers: Outliers, network: Network = HOST) -> None:
-        self.report_failure: Callable[[Failure], None] = lambda failure: None
-        """A hook that is called for each flow that its backend refuses."""
+    def __init__(
+        self,
+        load: Load,
+        outliers: Outliers,
+        network: Network = HOST,
+        report_failure: Callable[[Failure], None] = lambda failure: None,
+    ) -> None:
+        """`report_failure` is called for each flow that its backend refuses."""
+        self._report_failure = report_failure
         self._network = network
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
         self._balancers_by_front: dict[socket.socket, Balancer] = {}
         self._fronts_on_wire: set[socket.socket] = set()
+        self._fixed_client_ips: dict[socket.socket, str] = {}
+        """By front; see `Place.fixed_client_ip`."""
         self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
         """The active flows, in LRU order."""
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -85,6 +100,8 @@ class Datagrams:
         self._balancers_by_front[sock] = balancer
         if place is not None and self._network.is_wire_at(place):
             self._fronts_on_wire.add(sock)
+        if place is not None and place.fixed_client_ip:
+            self._fixed_client_ips[sock] = place.fixed_client_ip
         self._loop.add_reader(sock, self._relay_from_clients, sock)
 
     def close(self, sock: socket.socket) -> None:
@@ -92,6 +109,7 @@ class Datagrams:
         self._loop.remove_reader(sock)
         del self._balancers_by_front[sock]
         self._fronts_on_wire.discard(sock)
+        self._fixed_client_ips.pop(sock, None)
         flows = [flow for flow in self._flows.values() if flow.front is sock]
         for flow in flows:
             self._close_flow(flow)
@@ -120,9 +138,8 @@ class Datagrams:
 
     def _is_admitted(self, flow: _Flow) -> bool:
         judge = self._network.judge
-        client_ip, _ = flow.client
         front = self._balancers_by_front[flow.front].route.front
-        return judge is None or judge.admits(flow.backend_sock, client_ip, front, flow.backend)
+        return judge is None or judge.admits(flow.backend_sock, flow.client_ip, front, flow.backend)
 
     def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
@@ -158,7 +175,7 @@ class Datagrams:
             self._outliers.record_success(flow.backend)
             if not flow.has_response:
                 flow.has_response = True
-                self._balancers_by_front[flow.front].record_served(flow.client[0], flow.backend)
+                self._balancers_by_front[flow.front].record_served(flow.client_ip, flow.backend)
             try:
                 flow.front.sendto(data, flow.client)
             except OSError as error:
@@ -170,15 +187,14 @@ class Datagrams:
         Unless the balancer is strict, the client's next datagram picks a backend again.
         """
         now_s = self._loop.time()
-        client_ip, _ = flow.client
         balancer = self._balancers_by_front[flow.front]
         self._outliers.record_failure(flow.backend, now_s)
-        is_hidden = balancer.has_alternative(client_ip, now_s, tried=(flow.backend,))
+        is_hidden = balancer.has_alternative(flow.client_ip, now_s, tried=(flow.backend,))
         if not is_hidden:
             self._refuse(flow.front, flow.client)
         if not flow.is_reported:
             flow.is_reported = True
-            self.report_failure(
+            self._report_failure(
                 Failure(balancer.route, flow.backend, errno.ECONNREFUSED, is_hidden)
             )
         if balancer.is_strict:
@@ -198,13 +214,13 @@ class Datagrams:
     def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
         balancer = self._balancers_by_front[front]
-        client_ip, _ = client
         flow = self._flows.get((front, client))
         if flow is not None:
-            if balancer.keeps_flow(client_ip, flow.backend):
+            if balancer.keeps_flow(flow.client_ip, flow.backend):
                 self._touch(flow)
                 return flow
             self._close_flow(flow)
+        client_ip = self._fixed_client_ips.get(front) or client[0]
         judge = self._network.judge
         if judge is not None and judge.is_entry_cut(client_ip, balancer.route.front):
             return None
@@ -221,7 +237,7 @@ class Datagrams:
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None
-        flow = self._flows[front, client] = _Flow(front, client, sock, backend)
+        flow = self._flows[front, client] = _Flow(front, client, client_ip, sock, backend)
         flow.is_cut = judge is not None and not self._is_admitted(flow)
         self._load.opened(backend)
         self._loop.add_reader(sock, self._relay_from_backend, flow)

@@ -15,7 +15,6 @@ import asyncio
 import errno
 import os
 import socket
-from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -26,6 +25,7 @@ from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import Backend
 from .cuts import set_cut
+from .deadlines import Deadlines
 from .sides import Dial, Side
 from .sockets import Network
 from .streams import Streams
@@ -66,9 +66,6 @@ class Owner(Protocol):
     def on_dial_failed(self, dial: Dial, error_number: int) -> None:
         """Pass the error of the last attempt on to the client."""
 
-    def on_lasting(self, backend_side: Side) -> None:
-        """Handle a connection that is still open CONNECT_TIMEOUT_S after its last attempt began."""
-
     def call_later(self, delay_s: float, work: Callable[[], None]) -> asyncio.TimerHandle:
         """Schedule work that may close sides."""
 
@@ -84,9 +81,7 @@ class Dialer:
         self._streams = streams
         self._load = load
         self._outliers = outliers
-        self._timeout_s = timeout_s
-        self._deadlines: deque[tuple[float, Side]] = deque()  # the earliest first
-        self._timer: asyncio.TimerHandle | None = None
+        self._deadlines = Deadlines(timeout_s, self._on_deadline, owner.call_later)
 
     def connect(self, dial: Dial, last_error: int = NO_BACKEND) -> None:
         """Begin the next attempt, or fail with `last_error` if no backend is left."""
@@ -119,6 +114,7 @@ class Dialer:
         judge = network.judge
         if judge is not None and not judge.admits(sock, dial.client_ip, dial.route.front, backend):
             set_cut(side, True)  # so the backend is silent
+            dial.was_cut |= len(dial.tried) == 1
         dial.backend_side = side
         dial.started_s = now_s
         dial.served_count = dial.balancer.served_count
@@ -129,9 +125,7 @@ class Dialer:
             self.on_connect_failed(dial, error_number)
             return
         self._owner.watch_events(side)
-        self._deadlines.append((now_s + self._timeout_s, side))
-        if self._timer is None:
-            self._timer = self._owner.call_later(self._timeout_s, self._check_deadlines)
+        self._deadlines.add(side)
 
     def on_connected(self, dial: Dial) -> None:
         """Record that the backend of the current attempt has accepted."""
@@ -182,26 +176,15 @@ class Dialer:
     def _report(self, dial: Dial, backend: Backend, error_number: int, *, is_hidden: bool) -> None:
         if not dial.is_reported:
             dial.is_reported = True
-            failure = Failure(dial.route, backend, error_number, is_hidden)
+            failure = Failure(dial.route, backend, error_number, is_hidden, is_cut=dial.was_cut)
             self._owner.report_failure(failure)
 
-    def _check_deadlines(self) -> None:
-        """Look at each attempt that began a timeout ago."""
-        now_s = self._loop.time()
-        deadlines = self._deadlines
-        while deadlines and deadlines[0][0] <= now_s:
-            _, side = deadlines.popleft()
-            if side.peer is not None:
-                self._owner.on_lasting(side)
-            elif side.dial is not None:
-                self._check_attempt(side.dial, now_s)
-                if side.dial is not None:
-                    deadlines.append((now_s + self._timeout_s, side))
-        # Many deadlines per second need not be precise, and each wake-up costs CPU time.
-        self._timer = None
-        if deadlines:
-            delay_s = max(deadlines[0][0] - now_s, self._timeout_s / 20)
-            self._timer = self._owner.call_later(delay_s, self._check_deadlines)
+    def _on_deadline(self, side: Side) -> None:
+        """Look at an attempt that began, or was last looked at, a timeout ago."""
+        if side.dial is not None:
+            self._check_attempt(side.dial, self._loop.time())
+        if side.dial is not None:  # the attempt goes on
+            self._deadlines.add(side)
 
     def _check_attempt(self, dial: Dial, now_s: float) -> None:
         """End an attempt that has waited too long for its backend or its client."""

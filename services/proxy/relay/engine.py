@@ -29,6 +29,7 @@ from ..core.failures import Failure
 from ..core.outliers import Outliers
 from . import syn_filters
 from .cuts import set_cut
+from .deadlines import Deadlines
 from .dialer import CONNECT_TIMEOUT_S, EXHAUSTION_ERRNOS, Dialer
 from .handshakes import Handshakes
 from .sides import BalancerOf, Dial, Listener, Side
@@ -73,11 +74,13 @@ class Engine:
         self._streams = Streams(load)
         self._sides = self._streams.sides
         self._dialer = Dialer(self, self._streams, load, outliers, connect_timeout_s)
+        # Most connections are over within a connect timeout, and need no watching.
+        self._new_connections = Deadlines(connect_timeout_s, self._watch_ends, self.call_later)
         self._handshakes: Handshakes | None = None
-        self._silences: Silences | None = None
+        self.silences: Silences | None = None
         if network.wire is not None:
             self._handshakes = Handshakes(network.wire, self._dialer, self.call_later)
-            self._silences = Silences(network.wire, self._streams, self.call_later)
+            self.silences = Silences(network.wire, self._streams, self.call_later)
             self._epoll.register(network.wire.fileno(), IN)
         self._next_turn: asyncio.Handle | None = None
         self._crashed: asyncio.Future[None] = self._loop.create_future()
@@ -87,13 +90,17 @@ class Engine:
         """The number of open client and backend sockets."""
         return len(self._sides)
 
+    def sides(self) -> list[Side]:
+        """Return the open client and backend sockets."""
+        return list(self._sides.values())
+
     def balancers(self) -> Iterator[Balancer]:
         """Yield the balancer of each open connection."""
         return (side.balancer for side in self._sides.values() if side.balancer is not None)
 
     async def run(self) -> None:
         """Serve until cancelled; every connection is reset then."""
-        self._loop.add_reader(self._epoll.fileno(), self._turn)
+        self._loop.add_reader(self._epoll.fileno(), self.turn)
         try:
             await self._crashed
         finally:
@@ -119,6 +126,7 @@ class Engine:
     ) -> None:
         """Like `open`, but call `balancer_of` for each connection."""
         listener = Listener(sock, balancer_of)
+        listener.fixed_client_ip = "" if place is None else place.fixed_client_ip
         self._listeners[sock.fileno()] = listener
         self._epoll.register(sock.fileno(), IN)
         if self._handshakes is not None and place is not None and self.network.is_wire_at(place):
@@ -177,9 +185,11 @@ class Engine:
         """Cut the connections that `network.judge` does not admit, and heal the others."""
         if self._handshakes is not None:
             self._handshakes.set_judge(self.network.judge)
-        for side in list(self._sides.values()):
-            is_cut = side.backend is not None and not self._is_admitted(side)
-            if side.backend is not None and is_cut != side.is_cut:
+        for side in self.sides():
+            if side.backend is None:
+                continue  # a client's side follows its backend's
+            is_cut = not self._is_admitted(side)
+            if is_cut != side.is_cut:
                 self._set_cut(side, is_cut)
 
     def _is_admitted(self, backend_side: Side) -> bool:
@@ -197,18 +207,19 @@ class Engine:
         """Cut or heal an attempt to connect, or both sides of an open connection."""
         if backend_side.dial is not None:
             backend_side.dial.started_s = self._loop.time()  # its timeout does not count a fault
+            backend_side.dial.was_cut |= len(backend_side.dial.tried) == 1
             set_cut(backend_side, is_cut)
             return
         assert backend_side.peer is not None
         sides = (backend_side, backend_side.peer)
-        if self._silences is not None and is_cut:
+        if self.silences is not None and is_cut:
             for side in sides:
-                self._silences.before_cut(side)
+                self.silences.before_cut(side)
         for side in sides:
             set_cut(side, is_cut)
-        if self._silences is not None and not is_cut:
+        if self.silences is not None and not is_cut:
             for side in sides:
-                self._silences.after_cut(side)
+                self.silences.after_cut(side)
 
     # -- event dispatch
 
@@ -220,7 +231,8 @@ class Engine:
         """Start to dispatch the events of a socket. Data that is waiting causes one at once."""
         self._epoll.register(side.fd, STREAM_EVENTS)
 
-    def _turn(self) -> None:
+    def turn(self) -> None:
+        """Handle the events that are waiting."""
         self._run_turn(self._handle_events)
 
     def _run_turn(self, work: Callable[[], None]) -> None:
@@ -247,10 +259,10 @@ class Engine:
             for side in unfinished:
                 streams.pump(side, until_empty=True)
         if streams.unfinished:
-            self._next_turn = self._loop.call_soon(self._turn)
+            self._next_turn = self._loop.call_soon(self.turn)
         if streams.awaited:
-            assert self._silences is not None
-            self._silences.check_soon()
+            assert self.silences is not None
+            self.silences.check_soon()
 
     def _dispatch(self, fd: int, events: int) -> None:
         """Handle the events of one socket: a side, a listener, or the wire."""
@@ -266,8 +278,8 @@ class Engine:
             if side.peer is None:
                 return
         if side.doubt is not None and events & READ_EVENTS:
-            assert self._silences is not None
-            self._silences.on_event(side, is_error=bool(events & ERR))
+            assert self.silences is not None
+            self.silences.on_event(side, is_error=bool(events & ERR))
         # Before EOF, the read below reports an error, after the buffered data. After EOF, nothing
         # reads the socket any more.
         if events & ERR and side.is_at_eof:
@@ -305,7 +317,8 @@ class Engine:
                 if dial.is_connected:
                     self._pair(dial)
             elif (balancer := listener.balancer_of(sock)) is not None:
-                self._dialer.connect(Dial(listener, balancer, balancer.route, address[0], client))
+                client_ip = listener.fixed_client_ip or address[0]
+                self._dialer.connect(Dial(listener, balancer, balancer.route, client_ip, client))
             else:
                 self._streams.reset(client)
 
@@ -356,6 +369,7 @@ class Engine:
             return
         backend_side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         self.watch_events(client)
+        self._new_connections.add(backend_side)
         if dial.has_early_events:
             self._epoll.modify(backend_side.fd, STREAM_EVENTS)  # reports them again
 
@@ -366,13 +380,14 @@ class Engine:
         if self._handshakes is not None:
             self._handshakes.on_failed(dial, error_number)
 
-    def on_lasting(self, backend_side: Side) -> None:
-        """Start to look for dead ends of a connection. Most connections are over before that."""
-        assert backend_side.peer is not None
+    def _watch_ends(self, backend_side: Side) -> None:
+        """Start to look for dead ends of a connection, if it is still open."""
+        if backend_side.peer is None:
+            return
         for side in (backend_side, backend_side.peer):
             if side.is_on_wire:
-                assert self._silences is not None
-                self._silences.watch(side)
+                assert self.silences is not None
+                self.silences.watch(side)
             elif not side.is_cut:
                 keep_alive(side.sock)
 
@@ -387,7 +402,7 @@ class Engine:
         """Close every descriptor."""
         for listener in list(self._listeners.values()):
             self._close_listener(listener.sock)
-        for side in list(self._sides.values()):
+        for side in self.sides():
             self._streams.reset(side)
         self._streams.close_sockets()
         if self._next_turn is not None:

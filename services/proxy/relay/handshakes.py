@@ -14,14 +14,14 @@ than BUSY_COUNT of its connections per second, and until a dial fails. A client 
 without a held SYN sees a failed dial as a reset.
 """
 
-import asyncio
 import errno
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 from . import packets, syn_filters
 from .cuts import Judge
+from .deadlines import CallLater
 from .dialer import NO_BACKEND, Dialer
 from .packets import Address, Syn
 from .sides import Dial, Listener
@@ -40,8 +40,6 @@ _ICMP_CODES: Final = {
     errno.ENETUNREACH: packets.NETWORK_UNREACHABLE,
     errno.EHOSTUNREACH: packets.HOST_UNREACHABLE,
 }
-
-CallLater = Callable[[float, Callable[[], None]], asyncio.TimerHandle]
 
 
 class Handshakes:

@@ -25,6 +25,7 @@ from weakref import WeakValueDictionary
 from pybernetes.logs import get_logger
 
 from ..core.balancer import Affinities, Balancer, Load
+from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import UDP, Backend, Front, Origin, Route
 from ..network.port_rules import PortRules
@@ -58,6 +59,7 @@ class Listeners:
         rules: PortRules | None = None,
         *,
         is_strict: bool = False,
+        report_failure: Callable[[Failure], None] = lambda failure: None,
     ) -> None:
         """Without `rules`, which intercept traffic, only this machine's addresses are served."""
         self.routes: dict[Front, Route] = {}
@@ -71,8 +73,7 @@ class Listeners:
         self._is_strict = is_strict
         self._loop = asyncio.get_running_loop()
         self._engine = engine
-        self._datagrams = Datagrams(load, outliers, engine.network)
-        self._datagrams.report_failure = lambda failure: engine.report_failure(failure)
+        self._datagrams = Datagrams(load, outliers, engine.network, report_failure)
         self._load = load
         self._outliers = outliers
         self._rng = rng

@@ -21,6 +21,8 @@ class Listener(Struct, eq=False):
     balancer_of: BalancerOf
     address: Address | None = None
     """The destination of its clients' packets; None if the `Wire` does not see them."""
+    fixed_client_ip: str = ""
+    """See `Place.fixed_client_ip`."""
     accepted_count: int = 0
     """The connections that backends have accepted since `Handshakes` last reset this number."""
 
@@ -87,3 +89,4 @@ class Dial(Struct, eq=False):
     timed_out: Backend | None = None  # a backend whose connect timed out: the last resort
     first_error: int = 0  # the errno of the first attempt, if that has failed
     is_reported: bool = False
+    was_cut: bool = False  # a node fault has silenced the first attempt

@@ -29,9 +29,9 @@ from pybernetes.tasks import until_tick_s
 
 from ..core.firewall import MUTED_PRIORITY
 from .cuts import set_deaf
-from .handshakes import CallLater
+from .deadlines import CallLater
 from .sides import Doubt, Side
-from .streams import Streams
+from .streams import DataAge, Streams
 from .wire import Wire, close_silently_later, queued_bytes
 
 SWEEP_S: Final = 1.0
@@ -80,6 +80,16 @@ class Silences:
         self._doubted: dict[Side, None] = {}  # an ordered set, without the silent sides
         self._is_check_scheduled = False
         self._is_sweep_scheduled = False
+
+    @property
+    def watched_count(self) -> int:
+        """The number of sides in the sweeps, some of which may have closed."""
+        return sum(map(len, self._sides_by_ip.values()))
+
+    @property
+    def is_checking(self) -> bool:
+        """Whether a check for unacknowledged data is scheduled."""
+        return self._is_check_scheduled
 
     def watch(self, side: Side) -> None:
         """Include a side in the sweeps, for as long as it is open."""
@@ -148,18 +158,18 @@ class Silences:
         awaited = self._streams.awaited
         self._streams.awaited = {}
         probes_left = CHECK_PROBES_MAX
-        for side, was_passed_over in awaited.items():
+        for side, data_age in awaited.items():
             if side.peer is None:
                 continue
             # Under load, most sides respond before the next check, and so need no system call.
-            if not (is_after_pause or was_passed_over):
-                self._streams.awaited[side] = True
+            if data_age is DataAge.NEW and not is_after_pause:
+                self._streams.awaited[side] = DataAge.OLD
                 continue
             state = _state_of(side)
             if not state.unacknowledged_count:
                 _acknowledge_for(side)
             elif state.quiet_ms <= CHECK_MS:  # it was alive a moment ago, so look again
-                self._streams.awaited[side] = True
+                self._streams.awaited[side] = DataAge.OLD
             elif probes_left:
                 probes_left -= 1
                 self._probe_after_data(side, state, now_s)

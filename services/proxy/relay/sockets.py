@@ -54,6 +54,11 @@ class Place(NamedTuple):
         """Whether this is on a node's 127.0.0.1, which the wire cannot tell from the host's."""
         return bool(self.node_ip) and self.address == LOOPBACK
 
+    @property
+    def fixed_client_ip(self) -> str:
+        """The IP that stands for all clients: the node's on its own 127.0.0.1; otherwise ""."""
+        return self.node_ip if self.is_node_loopback else ""
+
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
         """Return the key that identifies the socket in a handover to the next proxy."""
         # Each node has its own 127.0.0.1.

@@ -12,6 +12,7 @@ import asyncio
 import os
 import socket
 import struct
+from enum import Enum
 from mmap import mmap
 
 from pybernetes.logs import get_logger
@@ -38,17 +39,24 @@ _SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
 log = get_logger("engine")
 
 
+class DataAge(Enum):
+    """How long ago a side was sent the data that it has not responded to."""
+
+    NEW = "since the last check"
+    OLD = "before the last check"
+
+
+_NEW = DataAge.NEW  # looking up an enum's member would slow down every copy
+
+
 class Streams:
     """The open sides of all connections. Data flows from a side `src` to its peer `dst`."""
 
     def __init__(self, load: Load) -> None:
         self.sides: dict[int, Side] = {}  # by file descriptor
         self.unfinished: dict[Side, None] = {}  # an ordered set
-        self.awaited: dict[Side, bool] = {}
-        """The sides that were sent data and have sent none since, for `Silences` to check.
-
-        The value says whether a check has already passed over that data.
-        """
+        self.awaited: dict[Side, DataAge] = {}
+        """The sides that were sent data and have sent none since, for `Silences` to check."""
         self.pipes = Pipes()
         self.idle = asyncio.Event()  # set while there are no sides
         self.idle.set()
@@ -100,7 +108,7 @@ class Streams:
                 return
             self.awaited.pop(src, None)
             if dst.is_on_wire:
-                self.awaited[dst] = False
+                self.awaited[dst] = _NEW
             if sent < received:
                 dst.pending = memoryview(bytes(buffer[sent:received]))
                 return

@@ -128,7 +128,9 @@ class FailureEvents:
         backend = departure.backend
         served_count = departure.balancer.served_count - departure.served_count
         is_suspect = served_count and self._is_deleted_pod(route, backend)
-        if is_suspect and (error_number := await self._connect_error(backend)):
+        # During a node fault, this host may not reach a pod that serves others.
+        can_test = self._network.judge is None
+        if is_suspect and can_test and (error_number := await self._connect_error(backend)):
             share = max(1, served_count // len(route.backends))
             self.record(
                 Failure(route, backend, error_number, is_hidden=True, connection_count=share)

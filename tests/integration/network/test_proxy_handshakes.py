@@ -5,7 +5,6 @@ import errno
 import random
 import socket
 import struct
-from collections.abc import AsyncIterator
 
 import pytest
 
@@ -22,17 +21,10 @@ from tests.support.relay_lab import (
     in_thread,
     nft,
     outcome,
-    running_relay,
 )
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root", "ip", "nft")
-
-
-@pytest.fixture
-async def relay() -> AsyncIterator[Relay]:
-    async with running_relay() as running:
-        yield running
 
 
 @pytest.mark.core
@@ -112,7 +104,7 @@ async def test_a_backend_that_ignores_one_syn_but_accepts_others_is_not_reported
     with cut_off(f"ip addr {backend.address}"):
         delayed = asyncio.ensure_future(in_thread(outcome))
         await eventually(lambda: relay.engine.connections, 1)
-        (side,) = relay.engine._sides.values()
+        (side,) = relay.engine.sides()
         chain = "add chain ip full in { type filter hook input priority 0; }"
         port = side.sock.getsockname()[1]
         nft(f"add table ip full; {chain}; add rule ip full in tcp sport {port} drop")

@@ -7,7 +7,6 @@ import socket
 import struct
 import termios
 import time
-from collections.abc import AsyncIterator
 
 import pytest
 
@@ -22,18 +21,11 @@ from tests.support.relay_lab import (
     cut_off,
     in_thread,
     nft,
-    running_relay,
     silenced,
 )
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root", "ip", "nft")
-
-
-@pytest.fixture
-async def relay() -> AsyncIterator[Relay]:
-    async with running_relay() as running:
-        yield running
 
 
 def set_keepalive(sock: socket.socket) -> None:
@@ -50,11 +42,11 @@ def error_of(sock: socket.socket) -> str:
 
 
 def silent_count(relay: Relay) -> int:
-    return sum(bool(side.doubt and side.doubt.is_silent) for side in relay.engine._sides.values())
+    return sum(bool(side.doubt and side.doubt.is_silent) for side in relay.engine.sides())
 
 
 def muted_count(relay: Relay) -> int:
-    sides = list(relay.engine._sides.values())
+    sides = relay.engine.sides()
     priorities = [side.sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) for side in sides]
     return priorities.count(firewall.MUTED_PRIORITY)
 
@@ -77,13 +69,13 @@ async def test_data_for_an_end_that_has_just_fallen_silent_is_not_acknowledged(
     server, backend = relay.server()
     relay.serve(backend)
     ends = await in_thread(relay.pair, server)
-    await eventually(lambda: sum(map(len, relay.engine._silences._sides_by_ip.values())), 2)
-    await eventually(lambda: relay.engine._silences._is_check_scheduled, False)
+    await eventually(lambda: relay.engine.silences.watched_count, 2)
+    await eventually(lambda: relay.engine.silences.is_checking, False)
     ends[survivor].setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1500)
     with silenced(ends[1 - survivor]):
         sent_s = time.monotonic()
         ends[survivor].sendall(b"anyone?")
-        relay.engine._turn()
+        relay.engine.turn()
         if time.monotonic() - sent_s > DELAYED_ACK_S / 2:
             pytest.skip("this machine is so busy that the kernel's ACK may have come first")
         assert await in_thread(error_of, ends[survivor]) == "ETIMEDOUT"
@@ -134,7 +126,7 @@ async def test_a_client_can_close_after_its_server_has_closed_and_vanished(relay
     server, backend = relay.server()
     relay.serve(backend)
     client, accepted = await in_thread(relay.pair, server)
-    await eventually(lambda: all(side.has_answered_probe for side in relay.engine._sides.values()))
+    await eventually(lambda: all(side.has_answered_probe for side in relay.engine.sides()))
     accepted.close()
     assert await in_thread(client.recv, 1) == b""
     with cut_off(f"ip addr {backend.address}"):
@@ -150,7 +142,7 @@ async def test_a_slow_client_gets_the_response_of_a_server_that_has_vanished_sin
     server, backend = relay.server()
     relay.serve(backend)
     client, accepted = await in_thread(relay.pair, server)
-    await eventually(lambda: all(side.has_answered_probe for side in relay.engine._sides.values()))
+    await eventually(lambda: all(side.has_answered_probe for side in relay.engine.sides()))
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     response = bytes(200_000)
     await in_thread(accepted.sendall, response)
@@ -165,7 +157,7 @@ async def test_a_listener_can_reopen_beside_its_probed_connections(relay: Relay)
     server, backend = relay.server()
     listener = relay.serve(backend)
     await in_thread(relay.pair, server)
-    for side in relay.engine._sides.values():
+    for side in relay.engine.sides():
         relay.engine.network.wire.probe(side.sock)
     relay.engine.close(listener)
     relay.serve(backend)
@@ -206,7 +198,7 @@ async def test_all_connections_to_an_ip_follow_the_first_that_is_probed(
     relay.serve(backend)
     count = 150  # at one probe per second, their turns would take longer than a test may wait
     await in_thread(lambda: [relay.pair(server) for _ in range(count)])
-    await eventually(lambda: sum(map(len, relay.engine._silences._sides_by_ip.values())), 2 * count)
+    await eventually(lambda: relay.engine.silences.watched_count, 2 * count)
     started_s = time.monotonic()
     with cut_off(f"ip addr {backend.address}"):
         await eventually(lambda: muted_count(relay), count)

@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from pybernetes.services.proxy.core.balancer import Balancer, Load
+from pybernetes.services.proxy.core.failures import Failure
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
 from pybernetes.services.proxy.relay import datagrams
@@ -57,7 +58,8 @@ class World:
         outliers = Outliers()
         self.front = front.getsockname()
         self.balancer = Balancer(self.route(self.one), self.load, outliers, random.Random(1))
-        self.relay = Datagrams(self.load, outliers)
+        self.failures: list[Failure] = []
+        self.relay = Datagrams(self.load, outliers, report_failure=self.failures.append)
         self.relay.open(front, self.balancer)
 
     def route(self, *to: Echo) -> Route:
@@ -124,12 +126,10 @@ async def test_udp_client_fails_over_after_its_backend_refuses_a_datagram(
 
 async def test_a_strict_flow_works_again_once_its_backend_listens(world: World) -> None:
     late = Backend("127.0.0.1", free_port())
-    failures = []
-    world.relay.report_failure = failures.append
     world.balancer.is_strict = True
     world.balancer.swap(Route("shop/dns", "", Front(*world.front, UDP), (late,)))
     with bound() as client:
         client.sendto(b"1", world.front)
-        await eventually(lambda: failures)
+        await eventually(lambda: world.failures)
         with closing(Echo(b"late ", late.port)):
             assert await world.exchange(client, b"2") == b"late 2"

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, NodeFaults
 
 from ..nodes import Nodes
-from ..table import Backend, Front, Origin, Route
+from ..table import LOOPBACK, Backend, Front, Origin, Route
 
 NO_SIDE: Final = "no side"
 API_PORT: Final = 443
@@ -71,7 +71,8 @@ class Cuts:
     def entry_side(self, client_side: str, front: Front) -> str:
         """Return the side on which kube-proxy would choose the backend."""
         front_side = self.side_of(front)
-        return client_side if front_side == NO_SIDE else front_side
+        is_at_client = front_side == NO_SIDE or front.address == LOOPBACK
+        return client_side if is_at_client else front_side
 
     def _find_owner(self, ip: str) -> str:
         address = IPv4Address(ip)

@@ -52,6 +52,7 @@ def failure(error=errno.ECONNREFUSED, *, is_hidden=True, count=1, target=POD, pr
         (failure(), OTHER, "pod web-abc stopped serving port 8080 as soon as it was deleted"),
         (failure(), slices(ready=False), "while it was Ready"),
         (failure(target=None), slices(None), "endpoint 10.244.1.7 is listed as ready but refuses"),
+        (failure(errno.ETIMEDOUT)._replace(is_cut=True), slices(), "cut off by a node fault"),
         (failure(protocol=UDP, count=2), slices(), "2 UDP flows to Service web"),
     ],
 )
