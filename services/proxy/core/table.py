@@ -129,7 +129,7 @@ class Route:
     has_only_remote_endpoints: bool = False
     """Whether a traffic policy is the reason for having no backends. kube-proxy then drops."""
     stale_backends: frozenset[Backend] = frozenset()
-    """Those of `backends` that only the stale tables have; see `faults/stale_routes.py`."""
+    """The backends that only the stale tables have; see `faults/stale_routes.py`."""
     node_ip: str = ""
     """The node that also serves the route on its own 127.0.0.1, if it has a network of its own."""
     slices: tuple[EndpointSlice, ...] = field(default=(), compare=False, repr=False)

@@ -11,10 +11,6 @@ from pybernetes.services.proxy.relay.listeners import Listeners
 from tests.support.relay_lab import SERVICE, Relay, assert_carries_data, in_thread, outcome
 from tests.support.waiting import eventually
 
-from .test_proxy_handshakes import relay
-
-__all__ = ["relay"]
-
 pytestmark = [pytest.mark.needs("root", "ip", "nft")]
 
 

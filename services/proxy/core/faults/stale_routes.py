@@ -21,7 +21,7 @@ class StaleRoutes:
     def __init__(self) -> None:
         self._tables: dict[str, Mapping[Front, Route]] = {}  # by node
         self._running_nodes: set[str] = set()
-        """Those of the nodes whose pods can still be clients."""
+        """The nodes with a stale table whose pods can still be clients."""
 
     def update(self, faults: NodeFaults, routes: Mapping[Front, Route]) -> set[Front]:
         """Keep `routes` for the nodes that are newly cut; return the frontends that may change."""
