@@ -21,7 +21,7 @@ import aiohttp
 import yaml
 from demo_api import Api
 
-from pybernetes.cluster import control, plan
+from pybernetes.cluster import control, fault_record, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.contracts.node_faults import Kind
@@ -271,14 +271,16 @@ async def show_power_cut(api: Api, url: str, spec: ClusterSpec | None) -> None:
     """Cut the power of a node, or say why this cluster cannot show that."""
     start_step("Cut the power of a node")
     web_pods = Counter(await api.nodes_of("guestbook"))
-    (database_node,) = await api.nodes_of("guestbook-db")
-    del web_pods[database_node]
+    for spared in await api.nodes_with_other_pods("guestbook"):  # the database's, or the user's
+        del web_pods[spared]
     if spec is None or spec.machine:
         report("Skipped: the nodes are not a local cluster's processes.")
     elif spec.strict:
         report("Skipped: like Kubernetes, a strict cluster waits six minutes before it moves pods.")
+    elif fault_record.read(spec):
+        report("Skipped: a node has a fault already.")
     elif not web_pods:
-        report("Skipped: all pods are on the database's node, and the database has no replica.")
+        report("Skipped: each node also runs the database, which has no replica, or another pod.")
     else:
         [(node, pod_count)] = web_pods.most_common(1)
         try:

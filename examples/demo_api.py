@@ -119,6 +119,19 @@ class Api:
         staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
         return [pod["spec"].get("nodeName", "") for pod in staying]
 
+    async def nodes_with_other_pods(self, app: str) -> set[str]:
+        """Return the nodes on which pods of other applications are to run."""
+        params = {"fieldSelector": "status.phase!=Succeeded,status.phase!=Failed"}
+        async with self.http.get("/api/v1/pods", params=params) as response:
+            await exit_on_error(response)
+            pods = json.loads(await response.text())["items"]
+        return {
+            pod["spec"].get("nodeName", "")
+            for pod in pods
+            if pod["metadata"]["namespace"] != NAMESPACE
+            or pod["metadata"].get("labels", {}).get("app") != app
+        }
+
     async def wait_for_node(self, name: str, *, is_ready: bool) -> None:
         """Return once a node is Ready, or once it is not."""
         async with self.watch("/api/v1/nodes", name) as events:
