@@ -251,18 +251,21 @@ class Namespace(Generic[C]):
     async def _diagnose(self, resource: Resource, name: str) -> str:
         """Return the findings of `pybernetes why` for an object, or "" if there are none."""
         from pybernetes.cli.why.report import addresses_of  # only a failed wait loads the rules
+        from pybernetes.cluster import hints
         from pybernetes.diagnosis import report
 
         connection = (await self.cluster.access()).connection
-        addresses = addresses_of(self.cluster.spec)
-        faults = self.cluster.spec.faults if self.cluster.spec else None
+        spec = self.cluster.spec
+        addresses = addresses_of(spec)
+        faults = spec.faults if spec else None
         try:
             diagnosis = await report.of_object(
                 connection, addresses, resource, name, self.name, faults=faults
             )
         except errors.NotFound:  # its creator, such as an operator, may be failing
             diagnosis = await report.of_cluster(connection, addresses, self.name, faults=faults)
-        return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
+        text = "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
+        return hints.for_cluster(text, spec.data_dir if spec else None)
 
     async def settle(self, timeout_s: float | str = SETTLE_S) -> None:
         """Wait until neither the cluster nor an operator of `pyb.operator` has pending work.

@@ -126,6 +126,27 @@ def test_a_down_simulated_node_has_no_metrics(in_process: Cluster) -> None:
         assert len(pyb.list(PodMetrics)) == 2
 
 
+def test_a_down_simulated_node_deletes_its_volume_once_it_is_healed(in_process: Cluster) -> None:
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    pvc = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}
+    spec = {
+        "nodeSelector": {"kubernetes.io/hostname": SIMULATED},
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        "containers": [{"name": "main", "image": "any"}],
+    }
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": spec}
+    with in_process.namespace() as pyb:
+        pyb.apply(pvc | {"spec": claim}, pod)
+        pyb.wait(Pod, "db", "Ready")
+        pyb.delete("pod", "db")
+        pyb.settle()
+        with pyb.nodes.stop(SIMULATED):
+            pyb.delete("pvc", "data")
+            pyb.settle()
+            (volume,) = pyb.list("pv")
+        pyb.wait("pv", volume["metadata"]["name"], "delete")
+
+
 def test_a_node_annotated_as_unreachable_serves_no_logs(in_process: Cluster) -> None:
     def annotate(value: str | None) -> None:
         annotations = {"simulated.pybernetes.io/fails": value}
@@ -239,7 +260,7 @@ def test_fails_during_a_fault(pyb):
     pyb.wait("node/node-2", lambda node: len(node["spec"]["taints"]) == 2, timeout_s=90)
     taint = {"key": "node.kubernetes.io/out-of-service", "effect": "NoSchedule"}
     pyb.patch("node", "node-2", [{"op": "add", "path": "/spec/taints/-", "value": taint}])
-    assert False
+    pyb.wait("pod/web", "delete", timeout_s=1)
 
 def test_finds_the_node_usable(pyb):
     assert not pyb.wait("node/node-2", "Ready", timeout_s=1)["spec"].get("taints")
@@ -269,6 +290,7 @@ def test_teardown_heals_the_faults_of_tests_and_fixtures_but_no_others(
     result.assert_outcomes(passed=4, failed=1)
     result.stdout.fnmatch_lines(
         [
+            "*Next: End the fault: pybernetes node heal --data-dir * node-2",
             "*- pybernetes -*",
             "Fault: node-2 is stopped since *. To end it: pybernetes node heal *node-2",
             "Fault, healed before this report: simulated-1 is paused at *",
