@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import ports, preflight
-from pybernetes.cluster.settings import ISOLATED, LOOPBACK
+from pybernetes.cluster.settings import ISOLATED
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
@@ -211,9 +211,7 @@ def _port_mappings(
             target = f"{node_name}:{mapping.container_port}"
             log(f" • Port {mapping.address}:{host_port}/{protocol} leads to {target}")
         for address in _listen_addresses(mapping.address):
-            # NodePorts and hostPorts already listen on 127.0.0.1.
-            if (address, host_port) != (LOOPBACK, mapping.container_port):
-                yield [address, host_port, mapping.container_port, protocol]
+            yield [address, host_port, mapping.container_port, protocol]
 
 
 def _listen_addresses(address: str) -> list[str]:

@@ -18,6 +18,7 @@ import orjson
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informer
 from pybernetes.cluster.plan import processes
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component import yaml_text
 from pybernetes.component.clock import SystemClock
@@ -39,6 +40,9 @@ from .mirror_pods import ADDONS, COMPONENTS, pod_of, status_of
 
 RETRY_FIRST_S = 0.1
 RETRY_MAX_S = 5.0
+
+NODE_PORTS = range(30_000, 32_768)
+"""The default range of NodePorts."""
 
 
 def main() -> int:
@@ -79,6 +83,16 @@ def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
     return replace(config, config=file, **settings.flags())
 
 
+def _needs_forwarding(spec: ClusterSpec, address: str, port: int, node_port: int) -> bool:
+    """Return False for a port mapping whose target listens at the host's address and port itself.
+
+    NodePorts and hostPorts are on 127.0.0.1. A hostNetwork pod is not, in a node's own network.
+    """
+    if (address, port) != (LOOPBACK, node_port):
+        return True
+    return spec.has_node_networks and port not in NODE_PORTS
+
+
 class KindNode:
     """Extends a node agent with kind's port mappings, and with mirror pods for our services.
 
@@ -101,6 +115,7 @@ class KindNode:
                 protocol=protocol,
             )
             for address, port, node_port, protocol in node_settings["port_mappings"]
+            if _needs_forwarding(spec, address, port, node_port)
         ]
         # A cluster that an earlier release created lacks an addon's namespace, so it shows no
         # mirror pods for addons.

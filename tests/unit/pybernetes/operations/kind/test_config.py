@@ -67,7 +67,7 @@ nodes:
         "ssd": "true",
     }
     (node,) = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
-    assert node["port_mappings"] == [["127.0.0.1", 8443, 443, "TCP"]]
+    assert node["port_mappings"] == [["127.0.0.1", 80, 80, "TCP"], ["127.0.0.1", 8443, 443, "TCP"]]
     assert list(config.warnings(cluster, is_privileged=False)) == []
 
 
