@@ -46,6 +46,8 @@ class Fault:
     """The sides that isolated nodes are cut from; empty for all other sides."""
     since: str = ""
     """When the fault began, in RFC 3339."""
+    id: str = ""
+    """Identifies the fault, even after some of its nodes have been healed."""
 
     @property
     def state(self) -> str:
@@ -117,7 +119,7 @@ class NodeFaults:
         """
         faults = self.faults
         if new.kind is Kind.ISOLATE:
-            is_repeated = any(replace(old, since=new.since) == new for old in faults)
+            is_repeated = any(replace(old, since=new.since, id=new.id) == new for old in faults)
         else:
             nodes = frozenset(node for node in new.nodes if not self.has(new.kind, node))
             new = replace(new, nodes=nodes)
@@ -130,7 +132,14 @@ class NodeFaults:
 
     def healed(self, nodes: Collection[str]) -> "NodeFaults":
         """Return the faults that remain when these nodes are in none, not even as peers."""
-        remaining = NodeFaults(_without(self.faults, frozenset(nodes)))
+        return self._reduced_to(_without(self.faults, frozenset(nodes)))
+
+    def ended(self, ids: Collection[str]) -> "NodeFaults":
+        """Return the faults other than those with these IDs."""
+        return self._reduced_to(tuple(fault for fault in self.faults if fault.id not in ids))
+
+    def _reduced_to(self, faults: tuple[Fault, ...]) -> "NodeFaults":
+        remaining = NodeFaults(faults)
         sides = remaining.sides()
         networks = {node: cidrs for node, cidrs in self.networks.items() if node in sides}
         return replace(remaining, networks=networks)
@@ -169,6 +178,7 @@ def format(faults: NodeFaults) -> bytes:
             "nodes": sorted(fault.nodes),
             "peers": sorted(fault.peers),
             "since": fault.since,
+            "id": fault.id,
         }
         for fault in faults.faults
     ]
@@ -185,6 +195,7 @@ def parse(content: bytes) -> NodeFaults:
                 nodes=frozenset(entry["nodes"]),
                 peers=frozenset(entry["peers"]),
                 since=entry["since"],
+                id=entry["id"],
             )
             for entry in document["faults"]
         )

@@ -90,6 +90,16 @@ def heal(spec: ClusterSpec, nodes: Sequence[str] = (), selector: str = "") -> li
     return sorted(before.sides() & names)
 
 
+def end(spec: ClusterSpec, faults: Collection[Fault]) -> None:
+    """End some faults, unless they have ended already. Their nodes keep any other fault."""
+    with fault_record.locked(spec):
+        before = fault_record.read(spec)
+        after = before.ended({fault.id for fault in faults})
+        if after != before:
+            nodes = {node for fault in faults for node in _nodes_in(fault)}
+            _change(spec, before, after, fault_requests.agents(spec, nodes))
+
+
 def _heal_all(spec: ClusterSpec) -> list[str]:
     with fault_record.locked(spec):
         try:
@@ -109,7 +119,7 @@ def _new_fault(spec: ClusterSpec, kind: Kind, nodes: Sequence[str], peers: Seque
     if CONTROL_PLANE_PEER in peers:
         sides.add(CONTROL_PLANE)
     since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    return Fault(kind, frozenset(nodes), frozenset(sides), since)
+    return Fault(kind, frozenset(nodes), frozenset(sides), since, id=os.urandom(8).hex())
 
 
 def _with_fault_if_possible(spec: ClusterSpec, active: NodeFaults, fault: Fault) -> NodeFaults:

@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import fault_directory
-from pybernetes.contracts.node_faults import Fault, Kind
+from pybernetes.contracts.node_faults import CONTROL_PLANE, Fault, Kind
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import node_faults
@@ -110,7 +110,7 @@ class Nodes:
             new = [fault for fault in after if fault.kind is kind and fault not in before]
             self._caused += new
             self._unclaimed += new
-        return NodeFault(chosen, partial(self._heal_faulty, chosen))
+        return NodeFault(chosen, partial(self._end, new))
 
     def claim(self) -> Callable[[], None] | None:
         """For the plugin: return the teardown of the faults since the last call, if any."""
@@ -122,11 +122,11 @@ class Nodes:
         """For the plugin: return a line for each fault that a running test has ended already."""
         if not self._caused or self._cluster.is_closed:
             return []
-        sides = fault_directory.read(self._spec().faults).sides()
+        active_ids = {fault.id for fault in fault_directory.read(self._spec().faults).faults}
         return [
             f"Fault, healed before this report: {fault.describe()} at {fault.since}."
             for fault in self._caused
-            if sides.isdisjoint(fault.nodes)
+            if fault.id not in active_ids
         ]
 
     def close(self, *, waits: bool) -> None:
@@ -135,20 +135,20 @@ class Nodes:
             self._tear_down([*self._caused], waits=waits)
 
     def _tear_down(self, faults: Collection[Fault], *, waits: bool = True) -> None:
-        """Heal the nodes of some faults. With `waits`, return only once they can run pods."""
+        """End some faults. With `waits`, return only once their nodes can run pods."""
         self._caused = [fault for fault in self._caused if fault not in faults]
         if self._cluster.is_closed:
             return
-        names = {name for fault in faults for name in fault.nodes}
-        self._heal_faulty(names)
+        self._end(faults)
         if waits:
-            self._cluster.run(self._recover(names))
+            remaining = fault_directory.read(self._spec().faults)
+            names = {name for fault in faults for name in fault.nodes}
+            connected = {name for name in names if not remaining.is_cut(name, CONTROL_PLANE)}
+            self._cluster.run(self._recover(connected))
 
-    def _heal_faulty(self, names: Collection[str]) -> None:
-        """Heal those of the nodes that still have a fault. The others may have been deleted."""
+    def _end(self, faults: Collection[Fault]) -> None:
         __tracebackhide__ = True
-        if faulty := fault_directory.read(self._spec().faults).sides().intersection(names):
-            self.heal(*faulty)
+        node_faults.end(self._spec(), faults)
 
     async def _recover(self, names: Collection[str]) -> None:
         client = (await self._cluster.access()).client
@@ -160,7 +160,7 @@ class Nodes:
 
 
 class NodeFault:
-    """The nodes of one fault. As a context manager, it heals them on exit."""
+    """The nodes of one fault. As a context manager, it ends the fault on exit."""
 
     def __init__(self, names: list[str], heal: Callable[[], None]) -> None:
         self.names = names
@@ -168,7 +168,7 @@ class NodeFault:
         self._heal = heal
 
     def heal(self) -> None:
-        """End all faults of these nodes."""
+        """End this fault. The nodes keep any other fault that they have."""
         __tracebackhide__ = True
         self._heal()
 
@@ -221,7 +221,7 @@ class AsyncNodeFault:
         self._blocking = blocking
 
     async def heal(self) -> None:
-        """End all faults of these nodes."""
+        """End this fault. The nodes keep any other fault that they have."""
         __tracebackhide__ = True
         await asyncio.to_thread(self._blocking.heal)
 

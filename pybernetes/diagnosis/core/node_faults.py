@@ -1,14 +1,14 @@
 """The rule of `pybernetes why` for the faults that the user has caused with `pybernetes node`.
 
-A fault is reported before all else. It stands in for every other problem of its nodes and their
-pods, whose status may be stale, or a mere symptom.
+A fault is reported before all else. If it cuts a node from the control plane, it stands in for
+every other problem of that node and its pods, whose status is stale.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.contracts.node_faults import Fault
+from pybernetes.contracts.node_faults import CONTROL_PLANE, Fault
 
 from . import steps
 from .findings import Ref
@@ -21,6 +21,11 @@ def check(inquiry: Inquiry, node_name: str) -> Cause | None:
     """Return the newest fault of a node; None if it has none."""
     faults = inquiry.snapshot.faults.of(node_name)
     return _cause(inquiry, faults[-1], node_name) if faults else None
+
+
+def hides_status(inquiry: Inquiry, node_name: str) -> bool:
+    """Return whether a fault keeps a node from reporting its status and that of its pods."""
+    return inquiry.snapshot.faults.is_cut(node_name, CONTROL_PLANE)
 
 
 def check_all(inquiry: Inquiry) -> Iterator[Cause]:

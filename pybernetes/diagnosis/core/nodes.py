@@ -40,6 +40,7 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
     """Yield a node's faults. A cordoned node is healthy."""
     if cause := node_faults.check(inquiry, node.metadata.name):
         yield cause
+    if node_faults.hides_status(inquiry, node.metadata.name):
         return
     if not is_ready(node):
         yield _not_ready_cause(inquiry, node)
@@ -75,11 +76,11 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
 
 
 def check_ready(inquiry: Inquiry, name: str) -> Cause | None:
-    """Return a node's fault, or else why it is not ready; None if it is, or if that is unknown."""
+    """Return why a node is cut off or not ready; None if it is ready, or if that is unknown."""
 
     def examine() -> Cause | None:
-        if cause := node_faults.check(inquiry, name):
-            return cause
+        if node_faults.hides_status(inquiry, name):
+            return node_faults.check(inquiry, name)
         node = inquiry.snapshot.get(Node, "", name)
         return None if node is None or is_ready(node) else _not_ready_cause(inquiry, node)
 
@@ -106,10 +107,15 @@ def check_candidates(inquiry: Inquiry, pod: Pod) -> Cause | None:
         unready = [node for node in inquiry.snapshot.list(Node) if not is_ready(node)]
         return sorted(unready, key=lambda node: node.metadata.name)
 
-    for node in inquiry.cached("unready nodes", list_unready):
-        if pod_selects(pod.spec, node.metadata.name, node.metadata.labels):
-            return check_ready(inquiry, node.metadata.name)
-    return None
+    def examine() -> Cause | None:
+        for node in inquiry.cached("unready nodes", list_unready):
+            if pod_selects(pod.spec, node.metadata.name, node.metadata.labels):
+                return check_ready(inquiry, node.metadata.name)
+        return None
+
+    node_affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
+    selection = (frozenset(pod.spec.node_selector.items()), node_affinity)
+    return inquiry.cached(("unready candidate", selection), examine)
 
 
 def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:

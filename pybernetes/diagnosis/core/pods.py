@@ -30,6 +30,7 @@ from pybernetes.machinery.conditions import is_ready
 from . import (
     changes,
     containers,
+    node_faults,
     node_fit,
     nodes,
     probes,
@@ -87,10 +88,14 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     if pod.status.phase == "Failed":
         if controller_reference(pod) is None:
             yield explain_failure(inquiry, pod)
-    elif node_cause := nodes.check_ready(inquiry, pod.spec.node_name):
+        return
+    if node_cause := nodes.check_ready(inquiry, pod.spec.node_name):
         yield node_cause.affecting(Ref.of(pod))
+        return
+    if partition := node_faults.check(inquiry, pod.spec.node_name):
+        yield partition.affecting(Ref.of(pod))
     # A pod that is ready, has never restarted and has no Events needs no closer look.
-    elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
+    if not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
         blocks_rollout = _blocks_rollout(inquiry, pod)
         for cause in _check_unfinished(inquiry, pod):
             if blocks_rollout and cause.reason != WAITING and cause.root.kind != "Node":

@@ -4,7 +4,8 @@ The scheduler reports only a taint or a node affinity then, and changing the pod
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final
 
 from pybernetes.api.core_v1 import (
@@ -31,7 +32,10 @@ def check(inquiry: Inquiry, pod: Pod) -> Cause | None:
     if not inquiry.snapshot.has_read(Node):
         return None
     for pvc, volume in bound_volumes(inquiry.snapshot, pod):
-        if cause := _check_volume(inquiry, volume):
+        terms = _terms_of(volume)
+        if cause := inquiry.cached(
+            ("volume's nodes", terms), partial(_check_terms, inquiry, terms)
+        ):
             note = f'{Ref.of(pod).title} cannot run elsewhere: PVC "{pvc.metadata.name}" is there.'
             chain = (Ref.of(pod), Ref.of(pvc), *cause.chain)
             return cause._replace(chain=chain, evidence=[note, *cause.evidence])
@@ -54,11 +58,10 @@ def _terms_of(volume: PersistentVolume) -> tuple[NodeSelectorTerm, ...]:
     return affinity.required.node_selector_terms if affinity and affinity.required else ()
 
 
-def _check_volume(inquiry: Inquiry, volume: PersistentVolume) -> Cause | None:
-    terms = _terms_of(volume)
+def _check_terms(inquiry: Inquiry, terms: tuple[NodeSelectorTerm, ...]) -> Cause | None:
     holders = [
         node
-        for node in inquiry.snapshot.list(Node)
+        for node in _candidates(inquiry, terms)
         if any(
             node_selectors.matches(term, node.metadata.name, node.metadata.labels) for term in terms
         )
@@ -67,21 +70,36 @@ def _check_volume(inquiry: Inquiry, volume: PersistentVolume) -> Cause | None:
         return None
     if holders:
         return nodes.check_ready(inquiry, min(node.metadata.name for node in holders))
-    hostname = _first_hostname(terms)
+    hostname = next((name for term in terms for name in _hostnames_of(term)), "")
     # If the Node exists, only its labels do not match.
     if not hostname or inquiry.snapshot.get(Node, "", hostname):
         return None
     return _missing_node_cause(inquiry, hostname)
 
 
-def _first_hostname(terms: tuple[NodeSelectorTerm, ...]) -> str:
-    """Return the first hostname that a node affinity asks for; "" if it asks for none."""
-    for term in terms:
-        for requirement in term.match_expressions:
-            is_hostname = (requirement.key, requirement.operator) == (well_known.HOSTNAME, "In")
-            if is_hostname and requirement.values:
-                return requirement.values[0]
-    return ""
+def _candidates(inquiry: Inquiry, terms: tuple[NodeSelectorTerm, ...]) -> Iterable[Node]:
+    """Return the nodes that may match. Most volumes name one, which saves a look at all others."""
+
+    def index_nodes() -> dict[str, list[Node]]:
+        by_hostname: dict[str, list[Node]] = {}
+        for node in inquiry.snapshot.list(Node):
+            hostname = node.metadata.labels.get(well_known.HOSTNAME, "")
+            by_hostname.setdefault(hostname, []).append(node)
+        return by_hostname
+
+    if not all(map(_hostnames_of, terms)):
+        return inquiry.snapshot.list(Node)
+    index = inquiry.cached("nodes by hostname", index_nodes)
+    hostnames = {hostname for term in terms for hostname in _hostnames_of(term)}
+    return [node for hostname in hostnames for node in index.get(hostname, ())]
+
+
+def _hostnames_of(term: NodeSelectorTerm) -> tuple[str, ...]:
+    """Return the hostnames that a term asks for, if any."""
+    for requirement in term.match_expressions:
+        if (requirement.key, requirement.operator) == (well_known.HOSTNAME, "In"):
+            return requirement.values
+    return ()
 
 
 def _number_of(node_name: str) -> int:

@@ -142,8 +142,10 @@ class OwnFaults:
 
     def _freeze_self(self) -> None:
         """Stop this process until it gets SIGCONT and the node is no longer paused."""
-        faults_dir = self._config.node_faults
-        while (faults := fault_directory.read(faults_dir)).has(Kind.PAUSE, self._node):
+        while True:
+            faults = fault_directory.read(self._config.node_faults)
+            if not faults.has(Kind.PAUSE, self._node):
+                break
             os.kill(os.getpid(), signal.SIGSTOP)
         if not faults.is_down(self._node):
             self._resume()  # before the overdue probes run

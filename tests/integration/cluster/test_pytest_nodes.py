@@ -10,6 +10,7 @@ import pytest
 from pybernetes.api.core_v1 import ContainerStatus, Node, Pod
 from pybernetes.api.metrics_v1beta1 import NodeMetrics, PodMetrics
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.component import fault_directory
 from pybernetes.machinery.errors import ApiError
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.local_cluster import PYBERNETES, attempt
@@ -204,6 +205,17 @@ def test_the_verbs_work_in_an_event_loop(in_process: Cluster) -> None:
 
     with in_process.namespace() as pyb:
         asyncio.run(isolate(pyb))
+
+
+def test_a_block_ends_only_its_own_fault(in_process: Cluster) -> None:
+    def states() -> list[str]:
+        return [fault.state for fault in fault_directory.read(in_process.spec.faults).faults]
+
+    with in_process.nodes.isolate(FAKE, from_="control-plane"):
+        with in_process.nodes.pause(FAKE), in_process.nodes.isolate(FAKE, from_="control-plane"):
+            assert states() == ["isolated from the control plane", "paused"]
+        assert states() == ["isolated from the control plane"]
+    assert states() == []
 
 
 def test_impossible_faults_are_refused(in_process: Cluster, pyb_factory: Clusters) -> None:

@@ -48,6 +48,15 @@ def test_a_fault_replaces_the_problems_of_its_node_and_pods(kind, node_condition
     assert finding.steps == ("End the fault: pybernetes node heal node-1",)
 
 
+def test_a_partition_between_nodes_hides_no_problem_of_a_pod():
+    scene = Scene()
+    scene.node("node-1")
+    pod = scene.pod("web", crashing())
+    partition = Fault(Kind.ISOLATE, frozenset({"node-1"}), peers=frozenset({"node-2"}))
+    scene.snapshot.faults = NodeFaults((partition,))
+    assert [finding.reason for finding in scene.explain(pod)] == ["NodeFault", "CrashLoopBackOff"]
+
+
 def test_a_fault_of_many_nodes_is_one_finding_before_all_others():
     scene = Scene()
     scene.node("node-1", SILENT)
