@@ -31,8 +31,8 @@ from .routes import ingress, ingress_path
 NODES = ("node-1", "node-2", "node-3")
 IMAGE = "localhost:1/busybox:1"
 PORT = 8000
-CLIENT_PORTS = range(10_000, 30_000)
-"""The relay uses a pod's IP with an ephemeral port, so a pod's own socket could look the same."""
+CLIENT_PORTS = range(61_000, 64_000)
+"""For UDP, above the ephemeral ports: the relay's idle flows have those, with the same IPs."""
 TCP = socket.SOCK_STREAM
 UDP = socket.SOCK_DGRAM
 PATIENCE_S = 60.0
@@ -237,7 +237,7 @@ class Lab:
         """Return a client that has not connected yet."""
         place = _host_pod(way.sides[0]) if way.is_from_node else way.sides[0]
         sock = self._socket(place, way.kind)
-        if place in NODES:
+        if place != OUTSIDE and way.kind == UDP:
             sock.bind(("", next(self._client_ports)))
         return Connection(way, sock)
 

@@ -31,6 +31,8 @@ FIXED_KEYS = {
     "services/controller/loops/networking/endpoints.py": "no arguments",
     "pybernetes/engine/host/privileges.py": "two numbers",
     "services/nodeagent/runtime/process/host_view.py": "the host's paths",
+    "services/proxy/core/faults/cuts.py": "a limited number of IP addresses",
+    "services/proxy/faults/enforcer.py": "a limited number of IP addresses",
     "services/proxy/firewall/client_addresses.py": "a limited number of IP addresses",
     "services/proxy/gateway/pools.py": "our own ALPN names",
     "services/scheduler/core/autoscaling/scale_down.py": "no arguments",

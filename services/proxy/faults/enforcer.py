@@ -18,7 +18,7 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
-from pybernetes.contracts.node_faults import OUTSIDE, NodeFaults
+from pybernetes.contracts.node_faults import OUTSIDE, Kind, NodeFaults
 from pybernetes.logs import get_logger
 
 from ..config import cluster_networks
@@ -77,6 +77,11 @@ class Enforcer:
 
     def enforce(self, faults: NodeFaults) -> None:
         """Make these faults real, and end all others. Raises OSError."""
+        rebooted_ips = {
+            node.address
+            for name, node in self._parts.compiler.nodes.by_name.items()
+            if self._faults.has(Kind.STOP, name) and not faults.has(Kind.STOP, name)
+        }
         self._faults = faults
         if faults.networks:
             self._is_active.set()
@@ -88,6 +93,7 @@ class Enforcer:
             self._serve_routes({})
             self._parts.follower.apply_routes = self._parts.listeners.apply
             self._release_relay()
+        self._parts.engine.forget_connections(rebooted_ips)
         log.info("enforced", faults="; ".join(fault.describe() for fault in faults.faults))
 
     async def run(self) -> None:

@@ -162,17 +162,17 @@ class Engine:
         listener = self._listeners.get(sock.fileno())
         return listener is not None and listener.address is not None
 
-    def forget_connections(self, local_ips: Collection[str]) -> None:
-        """End the connections of the nodes whose networks are gone, as a reboot would.
+    def forget_connections(self, node_ips: Collection[str]) -> None:
+        """End the connections through the ports of some nodes, as their reboot would.
 
         Neither end is told. Each gets a reset when it next sends a packet, or at once if the wire
         does not reach it.
         """
-        for client in list(self._sides.values()):
+        for client in self.sides():
             backend_side = client.peer
-            if client.backend is not None or backend_side is None:
+            if client.balancer is None or backend_side is None:
                 continue
-            if client.sock.getsockname()[0] not in local_ips:
+            if client.balancer.route.front.address not in node_ips:
                 continue
             for side in (client, backend_side):
                 if side.is_on_wire:

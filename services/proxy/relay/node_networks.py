@@ -25,8 +25,7 @@ from pybernetes.logs import get_logger
 from ..core import firewall, nft
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
 from .node_wires import NodeWires
-from .sockets import CreateSocket
-from .wire import CreateAnySocket
+from .wire import CreateAnySocket, CreateSocket
 
 TABLE: Final = "pybernetes-relay"
 RETRY_S: Final = 1.0

@@ -19,7 +19,7 @@ from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
 from .bound import Bound, Key
 from .cuts import Judge
-from .wire import Wire, host_socket
+from .wire import CreateSocket, Wire, host_socket
 
 if TYPE_CHECKING:
     from .node_networks import NodeSockets
@@ -29,9 +29,6 @@ BACKLOG = 4096
 
 _BYTES_ACKED = slice(120, 128)
 """A field of `struct tcp_info`. A SYN counts as one byte."""
-
-CreateSocket = Callable[[int], socket.socket]
-"""Returns a non-blocking IPv4 socket of a type, in some network namespace."""
 
 Prepare = Callable[[socket.socket], None]
 """Sets an option of a listener. For a new socket, it is called before the socket listens."""

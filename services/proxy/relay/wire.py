@@ -41,6 +41,9 @@ _REPAIR_OFF: Final = -1
 _RECEIVE_QUEUE: Final = 1
 _SEND_QUEUE: Final = 2
 
+CreateSocket = Callable[[int], socket.socket]
+"""Returns a non-blocking IPv4 socket of a type, in some network namespace."""
+
 CreateAnySocket = Callable[[int, int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type and a protocol, in the pod network's namespace."""
 

@@ -127,6 +127,11 @@ def is_accepted_on_the_way(lab, way, faults):
     return (is_rootless_host or way.name in ("Ingress", "localhost")) and not is_entry_cut
 
 
+def is_forgotten_by_reboot(way, faults):
+    is_at_node = way.name in ("NodePort", "hostPort", "localhost")
+    return way.kind == TCP and is_at_node and faults.has(Kind.STOP, way.sides[1])
+
+
 @pytest.mark.parametrize("name", FAULTS)
 def test_exactly_the_cut_ways_fall_silent_and_continue_after_healing(lab, name):
     ways = lab.ways()
@@ -146,6 +151,11 @@ def test_exactly_the_cut_ways_fall_silent_and_continue_after_healing(lab, name):
             ]
             assert connected == []
             lab.record()
+            for connection in old:
+                if is_forgotten_by_reboot(connection.way, faults):
+                    with pytest.raises(ConnectionResetError):
+                        await asyncio.wait_for(waiting[connection], PATIENCE_S)
+                    del waiting[connection]
             await finish(waiting)
 
     lab.serve_during(scenario)
