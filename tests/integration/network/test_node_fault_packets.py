@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 from contextlib import ExitStack, asynccontextmanager
 
 import pytest
@@ -161,7 +162,16 @@ def test_exactly_the_cut_ways_fall_silent_and_continue_after_healing(lab, name):
     lab.serve_during(scenario)
 
 
+def is_listening(address):
+    with socket.socket() as sock:
+        return sock.connect_ex(address) == 0
+
+
 def assert_enforced(lab, ways, faults):
+    # A new proxy is ready before its gateway listens.
+    gateway = next(way for way in ways if way.name == "Ingress" and way.sides[0] == OUTSIDE)
+    until(lambda: is_listening(gateway.address))
+
     async def scenario():
         async with only_cut_ways_are_silent(lab, map(lab.connection, ways), faults):
             pass
