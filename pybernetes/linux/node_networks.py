@@ -8,6 +8,7 @@ The cluster's directory has two files for each node. `IP.netns` is the mounted n
 written once the network is complete, and its content tells that network from its predecessors.
 """
 
+import errno
 import socket
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -23,6 +24,8 @@ PREFIX_BITS: Final = 16
 """The size of the range that has the gateway and all InternalIPs."""
 ID_SUFFIX: Final = ".id"
 NAMESPACE_SUFFIX: Final = ".netns"
+GONE_ERRNOS: Final = frozenset({errno.ENOENT, errno.EINVAL})
+"""The errors for a namespace that is no longer mounted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,19 @@ class NodeNetworks:
             except FileNotFoundError:  # the node is being removed
                 continue
         return ids
+
+    def is_mounted(self, node_ip: str) -> bool:
+        """Return whether a node's namespace exists. Blocks. Raises OSError if that is unknown.
+
+        A reboot, or a new holder, leaves only the files.
+        """
+        try:
+            self.socket(node_ip, socket.SOCK_DGRAM).close()
+        except OSError as error:
+            if error.errno in GONE_ERRNOS:
+                return False
+            raise
+        return True
 
     def socket(
         self, node_ip: str, kind: int, protocol: int = 0, family: int = socket.AF_INET

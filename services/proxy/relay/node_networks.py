@@ -8,7 +8,6 @@ Node agents create and remove the namespaces. `NodeSockets` follows them, and mo
 """
 
 import asyncio
-import errno
 import socket
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux.directory_watcher import DirectoryWatcher
-from pybernetes.linux.node_networks import NodeNetworks
+from pybernetes.linux.node_networks import GONE_ERRNOS, NodeNetworks
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
 
@@ -29,8 +28,6 @@ from .wire import CreateAnySocket, CreateSocket
 
 TABLE: Final = "pybernetes-relay"
 RETRY_S: Final = 1.0
-GONE_ERRNOS: Final = frozenset({errno.ENOENT, errno.EINVAL})
-"""The errors for a namespace that is no longer mounted, as after a reboot."""
 
 log = get_logger("node-networks")
 
@@ -56,6 +53,10 @@ class NodeSockets:
     def creator(self, address: str) -> CreateSocket | None:
         """Return the source of sockets in the network of the node with this IP, if it has one."""
         return self._creators.get(address)
+
+    def id_of(self, node_ip: str) -> str:
+        """Return the ID of a network that has a `creator`."""
+        return self._ids[node_ip]
 
     async def run(self, on_change: Callable[[set[str]], None]) -> None:
         """Until cancelled, call `on_change` with the IPs of networks that have come or gone."""
@@ -95,8 +96,9 @@ class NodeSockets:
 
     def _open(self, node_ip: str) -> None:
         """Prepare a node's network for listeners. Raises OSError."""
+        if not self.networks.is_mounted(node_ip):
+            return
         create = partial(self.networks.socket, node_ip)
-        create(socket.SOCK_DGRAM).close()  # fails unless the namespace is mounted
         self._creators[node_ip] = create
         if self._wire is None:
             return

@@ -45,6 +45,8 @@ class Place(NamedTuple):
     create: CreateSocket = host_socket
     node_ip: str = ""
     """The node in whose own network the place is; empty in any other namespace."""
+    network_id: str = ""
+    """The ID of that node's network."""
 
     @property
     def is_node_loopback(self) -> bool:
@@ -58,8 +60,8 @@ class Place(NamedTuple):
 
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
         """Return the key that identifies the socket in a handover to the next proxy."""
-        # Each node has its own 127.0.0.1.
-        address = f"{self.address}%{self.node_ip}" if self.node_ip else self.address
+        # Each node has its own 127.0.0.1, and gets a new network when it boots.
+        address = f"{self.address}%{self.network_id}" if self.node_ip else self.address
         return Key(int(kind), address, self.port, self.create is host_socket)
 
 
@@ -247,8 +249,9 @@ class Network:
 
     def _node_place(self, node_ip: str, address: str, port: int) -> Place | None:
         """Return a place in the own network of the node with this IP; None if there is none."""
-        create = None if self.nodes is None else self.nodes.creator(node_ip)
-        return None if create is None else Place(address, port, create, node_ip)
+        if self.nodes is None or (create := self.nodes.creator(node_ip)) is None:
+            return None
+        return Place(address, port, create, node_ip, self.nodes.id_of(node_ip))
 
 
 class HighPorts(Network):

@@ -15,7 +15,6 @@ from pybernetes.linux.files import replace_file
 from pybernetes.linux.node_networks import NAMESPACE_SUFFIX, PREFIX_BITS, NodeNetworks
 from pybernetes.linux.rootless_network import RootlessNetwork
 
-from ...boundaries import raise_if_exhausted
 from ...config import Config
 from . import network, rootless
 
@@ -87,12 +86,7 @@ class NodeNetwork:
         return self._networks.socket(self._config.node_ip, socket.SOCK_STREAM, family=family)
 
     def _is_intact(self) -> bool:
-        if not self._id_file.exists():
-            return False
-        try:
-            self.socket().close()
-        except OSError as error:  # a reboot, or a new holder, has left only the files
-            raise_if_exhausted(error)
+        if not self._id_file.exists() or not self._networks.is_mounted(self._config.node_ip):
             return False
         return self._holder is not None or network.is_joined(self._interface)
 
