@@ -19,7 +19,7 @@ class NodeWires(Wire):
         self._senders_by_node: dict[str, socket.socket] = {}
         self._copies_by_node: dict[str, socket.socket] = {}
         self._copies_by_fd: dict[int, socket.socket] = {}
-        self._ports: Collection[int] = ()
+        self._node_ports: Collection[int] = ()
         self._exempt: Collection[Address] = ()
         super().__init__(create)
         self._epoll = select.epoll()
@@ -28,7 +28,7 @@ class NodeWires(Wire):
     def add_node(self, node_ip: str, create: CreateAnySocket) -> None:
         """Cover a node's network. Raises OSError."""
         copies, sender = open_raw_sockets(create)
-        syn_filters.copy_new_syns(copies, self._ports, self._exempt)
+        syn_filters.copy_new_syns(copies, self._node_ports, self._exempt)
         self._copies_by_node[node_ip] = copies
         self._senders_by_node[node_ip] = sender
         self._watch(copies)
@@ -52,10 +52,16 @@ class NodeWires(Wire):
         return self._epoll.fileno()
 
     def copy_syns(self, ports: Collection[int], exempt: Collection[Address]) -> None:
-        self._ports = tuple(ports)
+        super().copy_syns(ports, exempt)
+        # A node's network sees only that node's SYNs. Copying them all spares a new filter for
+        # each node whenever a port comes or goes.
+        node_ports = syn_filters.ALL_PORTS if ports else ()
+        if (node_ports, tuple(exempt)) == (self._node_ports, self._exempt):
+            return
+        self._node_ports = node_ports
         self._exempt = tuple(exempt)
-        for copies in self._copies_by_fd.values():
-            syn_filters.copy_new_syns(copies, self._ports, self._exempt)
+        for copies in self._copies_by_node.values():
+            syn_filters.copy_new_syns(copies, self._node_ports, self._exempt)
 
     def syns(self, count_max: int) -> Iterator[Syn]:
         for fd, _ in self._epoll.poll(0):

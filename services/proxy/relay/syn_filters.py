@@ -17,6 +17,7 @@ from .packets import Address
 
 PORTS_MAX: Final = 128
 """With more ports, the SYNs to all ports are copied: older kernels allow a filter only 20 KiB."""
+ALL_PORTS: Final = range(1, 1 << 16)
 
 _SO_ATTACH_FILTER: Final = 26
 _SO_DETACH_FILTER: Final = 27
