@@ -223,7 +223,8 @@ def lab(request, tmp_path_factory, pyb_factory: Clusters) -> Iterator[Lab]:
 
 
 def test_each_node_has_its_own_ports_and_hostname(lab: Lab):
-    first, second = lab.spec.node_ip(1), lab.spec.node_ip(2)
+    first = lab.spec.node_ip(1)
+    second = lab.spec.node_ip(2)
     assert [lab.ip("host-1"), lab.ip("host-2")] == [first, second]
     for scheme in ("tcp", "udp"):
         targets = [f"{scheme}:{ip}:{PORT}" for ip in (first, second)]
@@ -255,8 +256,10 @@ def test_host_network_pods_reach_pods_services_and_both_apis(lab: Lab):
 
 
 def test_node_ports_and_host_ports_answer_at_their_node(lab: Lab):
-    first, second = lab.spec.node_ip(1), lab.spec.node_ip(2)
-    tcp_port, udp_port = lab.node_port("web"), lab.node_port("web", "UDP")
+    first = lab.spec.node_ip(1)
+    second = lab.spec.node_ip(2)
+    tcp_port = lab.node_port("web")
+    udp_port = lab.node_port("web", "UDP")
     for client in ("host-1", "host-2", "web-1"):
         targets = [f"tcp:{first}:{tcp_port}", f"udp:{first}:{udp_port}"]
         targets += [f"tcp:{ip}:{lab.host_port}" for ip in (first, second)]
@@ -273,8 +276,10 @@ def test_node_ports_and_host_ports_answer_at_their_node(lab: Lab):
 
 
 def test_a_node_port_answers_as_with_kube_proxy(lab: Lab):
-    first, second = lab.spec.node_ip(1), lab.spec.node_ip(2)
-    closed, local = lab.node_port("closed"), lab.node_port("local")
+    first = lab.spec.node_ip(1)
+    second = lab.spec.node_ip(2)
+    closed = lab.node_port("closed")
+    local = lab.node_port("local")
     for client in ("web-1", "host-1"):
         assert lab.ask(client, f"syn:{first}:{closed}") == ["ConnectionRefusedError"]
     # Node 1 has no endpoint, so it serves only its own clients.
@@ -346,6 +351,9 @@ def test_an_isolated_node_takes_its_ports_along(lab: Lab):
         assert lab.ask("host-1", *from_outside) == ["TimeoutError"] * len(ports)
         from_inside = (f"tcp:{node_ip}:{port}" for port in ports)
         assert lab.servers("host-2", *from_inside) == ["node-2", "web-2", "web-2"]
+        on_loopback = [f"tcp:127.0.0.1:{port}" for port in ports]
+        on_loopback.append(f"udp:127.0.0.1:{lab.node_port('web', 'UDP')}")
+        assert lab.servers("host-2", *on_loopback) == ["node-2", "web-2", "web-2", "web-2"]
     finally:
         lab.run("node", "heal")
     lab.wait_connected()
