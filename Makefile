@@ -190,7 +190,7 @@ screenshots: clients console-tools  ## save a picture of each view of the consol
 chaos: RUNTIME = process
 chaos: setup  ## break the services and nodes of a new cluster under load, and reboot it (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio ROOTLESS_NETWORK=isolated), or its machines, as root (MACHINES=3 STORE=ours|etcd)
 	$(BIN)/python -m tests.support$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
-		$(ROOTLESS_NETWORK:%=--rootless-network %) $(if $(MACHINES),--machines $(MACHINES) --store $(STORE))
+		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE),$(ROOTLESS_NETWORK:%=--rootless-network %))
 
 robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd TRANSPORT=h2|grpcio)
 	$(WITH_TRANSPORT) $(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)

@@ -141,13 +141,17 @@ def _require_possible(spec: ClusterSpec, fault: Fault, active: NodeFaults) -> No
     for node in sorted(fault.nodes):
         if fault.kind is Kind.PAUSE and active.has(Kind.STOP, node):
             raise ClusterError(f"cannot pause {node}: it is stopped; heal it first")
-    for kind_node in spec.kind_nodes:
-        if kind_node["mirrors"] and kind_node["name"] in _nodes_in(fault):
-            raise ClusterError(
-                f"cannot {fault.kind} {kind_node['name']}: the control plane only seems to run"
-                f" there; choose a worker, use `--from {CONTROL_PLANE_PEER}`, or break the API"
-                " server with `pybernetes chaos freeze apiserver`"
-            )
+    for node in control_plane_nodes(spec) & _nodes_in(fault):
+        raise ClusterError(
+            f"cannot {fault.kind} {node}: the control plane only seems to run there; choose a"
+            f" worker, use `--from {CONTROL_PLANE_PEER}`, or break the API server with"
+            " `pybernetes chaos freeze apiserver`"
+        )
+
+
+def control_plane_nodes(spec: ClusterSpec) -> set[str]:
+    """Return the node of a kind cluster that shows the control plane's mirror pods, if any."""
+    return {kind_node["name"] for kind_node in spec.kind_nodes if kind_node["mirrors"]}
 
 
 def _change(

@@ -76,6 +76,8 @@ class Injector:
         self._unfinished_faults = 0
         self.started_s = time.monotonic()
         self.outcomes: list[Outcome] = []
+        self.skipped: list[Fault] = []
+        """The application faults that could not begin."""
         self.all_ended = asyncio.Event()
         """Set when the last fault has ended; the cluster may still be recovering."""
 
@@ -152,6 +154,7 @@ class Injector:
                 try:
                     outcome = await inject(client, fault)
                 except Skipped as reason:
+                    self.skipped.append(fault)
                     self.log_progress(f"{fault.label}: skipped, {reason}")
                     continue
                 if math.isinf(outcome.recovered_s):
@@ -254,7 +257,8 @@ class Injector:
                 await asyncio.sleep(RETRY_S)
 
     async def _replace_supervisor(self) -> None:
-        """If no supervisor is running, retry `pybernetes up` until one is."""
+        """If no supervisor is running, retry `pybernetes up` until one is, or give up."""
+        deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
         async with self._restart_lock:
             # `launch.exists` is false after `pybernetes down`. `locked_by` is the supervisor's PID.
             while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
@@ -262,6 +266,11 @@ class Injector:
                     await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
                 except ClusterError as error:  # other faults are in effect
                     self.log_progress(str(error).splitlines()[0])
+                    if time.monotonic() > deadline_s:
+                        self.log_progress(
+                            "giving up; run `pybernetes up` and `pybernetes node heal`"
+                        )
+                        return
                     await asyncio.sleep(RETRY_S)
 
     def _has_recovered(self, status: Status, target: str, killed_pid: int) -> bool:

@@ -7,8 +7,10 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
 from pybernetes.machinery.conditions import is_ready
+from pybernetes.rules.node_labels import SIMULATED
 
 from .. import node_faults
+from ..node_selection import local_nodes
 from .schedule import ISOLATE, ISOLATE_FROM, PAUSE, STOP, Fault
 
 _KINDS = {STOP: Kind.STOP, PAUSE: Kind.PAUSE, ISOLATE: Kind.ISOLATE, ISOLATE_FROM: Kind.ISOLATE}
@@ -32,7 +34,9 @@ def candidates(
         )
     names = tuple(sorted(set(named) or healthy))
     if not names:
-        raise ClusterError("no node is Ready and without a fault; see `pybernetes status`")
+        raise ClusterError(
+            "no node is Ready, without a fault, and able to have these; see `pybernetes status`"
+        )
     if at_once is None and len(healthy) == 1:
         raise ClusterError(
             f"{names[0]} is the only healthy node, so its faults would take all nodes down; add"
@@ -41,6 +45,17 @@ def candidates(
     if at_once is not None and not 1 <= at_once <= len(names):
         raise ClusterError(f"--nodes-at-once: Invalid value: {at_once}: must be 1 to {len(names)}")
     return names
+
+
+def able_to_fail(spec: ClusterSpec, nodes: Iterable[Node], kinds: Sequence[str]) -> list[Node]:
+    """Return the nodes that can have all these kinds of faults. Pure."""
+    real = local_nodes(spec).keys() - node_faults.control_plane_nodes(spec)
+    takes_simulated = spec.has_simulated and {ISOLATE, ISOLATE_FROM}.isdisjoint(kinds)
+    return [
+        node
+        for node in nodes
+        if node.metadata.name in real or (takes_simulated and SIMULATED in node.metadata.labels)
+    ]
 
 
 def check(spec: ClusterSpec, faults: Iterable[Fault]) -> None:

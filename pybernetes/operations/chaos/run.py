@@ -22,7 +22,7 @@ from pybernetes.tasks import TaskGroup, leaves
 from .. import faults
 from . import interruption, load, nodes, pods, verdict
 from .check import Check
-from .injector import POLL_S, RECOVERY_TIMEOUT_S, Injector
+from .injector import POLL_S, RECOVERY_TIMEOUT_S, SETTLE_S, Injector
 from .options import CHECK_TIMEOUT_S, Options, format_flags, validate
 from .report import Request, format_table
 from .schedule import (
@@ -34,6 +34,7 @@ from .schedule import (
     Victims,
     application_schedule,
     node_durations_s,
+    omissions,
     schedule,
 )
 
@@ -92,8 +93,11 @@ async def _run(spec: ClusterSpec, options: Options) -> int:
             raise ClusterError(f"--check fails before any fault: {error_text}")
         repetition = _repetition(spec, options, victims)
         log(f"Seed {options.seed}: {len(planned)} faults. To repeat them:\n  {repetition}")
+        omitted = omissions(planned, options.faults_among(APPLICATION_KINDS), victims)
+        if omitted:
+            log(f"This run is too short for {', '.join(omitted)}; raise --seconds to test that.")
         observed = await _inject(planned, injector, options, client, session, check)
-    return _report(options, injector, observed, repetition)
+    return _report(options, injector, observed, repetition, omitted)
 
 
 async def _find_victims(spec: ClusterSpec, options: Options, client: ObjectsClient) -> Victims:
@@ -102,8 +106,9 @@ async def _find_victims(spec: ClusterSpec, options: Options, client: ObjectsClie
         await pods.Selection(client, options.namespace or "default", options.pods).choose(0)
     if not options.faults_among(NODE_KINDS):
         return Victims(pod_selector=options.pods)
+    all_nodes = (await client.list(Node)).items
     candidates = nodes.candidates(
-        (await client.list(Node)).items,
+        all_nodes if options.nodes else nodes.able_to_fail(spec, all_nodes, options.faults),
         fault_directory.read(spec.faults),
         named=options.nodes,
         at_once=options.nodes_at_once,
@@ -165,6 +170,8 @@ async def _inject(
         if check:
             tasks.create_task(check.repeat(observed.checks, has_recovered, injector.log_progress))
         await injector.run(planned)
+        if options.limits or check:
+            await asyncio.sleep(SETTLE_S)  # the damage of the last fault may show only now
         if options.limits:
             await _watch_last_fault(options.limits, observed.http)
         has_recovered.set()
@@ -174,16 +181,23 @@ async def _inject(
 
 
 async def _watch_last_fault(limits: verdict.Limits, requests: Sequence[Request]) -> None:
-    """Wait for the damage of the last fault to show, and for an outage to end or break a limit."""
-    await asyncio.sleep(load.TIMEOUT_S)
-    deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
-    while requests and requests[-1].error and time.monotonic() < deadline_s:
+    """Wait until a request that begins from now on has succeeded, or a limit is broken."""
+    began_s = time.monotonic()
+    while time.monotonic() < began_s + RECOVERY_TIMEOUT_S:
+        if requests and requests[-1].started_s >= began_s and not requests[-1].error:
+            return
         if any(verdict.exceeded_limits(limits, requests)):
             return
         await asyncio.sleep(POLL_S)
 
 
-def _report(options: Options, injector: Injector, observed: Observations, repetition: str) -> int:
+def _report(
+    options: Options,
+    injector: Injector,
+    observed: Observations,
+    repetition: str,
+    omitted: Sequence[str],
+) -> int:
     """Print the table and the verdict; return the exit code. Raises ClusterError."""
     outcomes = injector.outcomes
     columns = {"API": observed.api}
@@ -205,7 +219,15 @@ def _report(options: Options, injector: Injector, observed: Observations, repeti
     if has_unrecovered_target:
         return CLUSTER_FAILED
     if options.limits or options.check:
-        if not outcomes:
-            raise ClusterError("every fault was skipped, so the application was not tested")
+        _require_tested(options, injector)
         print("\nThe application held.")
+        if untested := [*omitted, *(fault.description for fault in injector.skipped)]:
+            print(f"Not tested: {', '.join(untested)}.")
     return 0
+
+
+def _require_tested(options: Options, injector: Injector) -> None:
+    """Raise ClusterError if the faults that were meant for the application never happened."""
+    kinds = options.faults_among(APPLICATION_KINDS) or PROCESS_KINDS
+    if not any(outcome.fault.kind in kinds for outcome in injector.outcomes):
+        raise ClusterError("every fault was skipped, so the application was not tested")

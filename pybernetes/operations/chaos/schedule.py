@@ -149,7 +149,8 @@ def application_schedule(
 ) -> list[Fault]:
     """Return the application faults of a run that lasts `seconds`.
 
-    They end within the run, and never overlap. Each kind has its turn before any is repeated.
+    They end within the run, and never overlap. Each kind has its turn before any is repeated, and
+    its first fault is the longest that fits, because a short one may cause no failover.
     """
     rng = random.Random(f"application {seed}")
     faults: list[Fault] = []
@@ -161,18 +162,35 @@ def application_schedule(
         if kind == KILL_POD:
             fault = Fault(at_s, kind, victims.pod_selector, position=rng.random())
         else:
-            fault = _node_fault(rng, kind, victims, at_s=at_s, remaining_s=seconds - at_s)
+            remaining_s = seconds - at_s
+            fitting_s = [each for each in victims.durations_s if each <= remaining_s] or [
+                remaining_s
+            ]
+            is_first_turn = len(faults) < len(kinds)
+            duration_s = max(fitting_s) if is_first_turn else rng.choice(fitting_s)
+            fault = _node_fault(rng, kind, victims, at_s=at_s, duration_s=duration_s)
         faults.append(fault)
         at_s += fault.duration_s + rng.uniform(*APPLICATION_GAP_S)
     return faults
 
 
 def _node_fault(
-    rng: random.Random, kind: str, victims: Victims, *, at_s: float, remaining_s: float
+    rng: random.Random, kind: str, victims: Victims, *, at_s: float, duration_s: float
 ) -> Fault:
     nodes = sorted(rng.sample(victims.nodes, rng.randint(1, victims.nodes_at_once)))
     other_nodes = [node for node in victims.nodes if node not in nodes]
     peers = [rng.choice([CONTROL_PLANE_PEER, *other_nodes])] if kind == ISOLATE_FROM else []
-    fitting_s = [duration_s for duration_s in victims.durations_s if duration_s <= remaining_s]
-    duration_s = rng.choice(fitting_s or [remaining_s])
     return Fault(at_s, kind, "", duration_s, nodes=tuple(nodes), peers=tuple(peers))
+
+
+def omissions(planned: Sequence[Fault], kinds: Sequence[str], victims: Victims) -> list[str]:
+    """Describe the application faults of these kinds for which a run is too short."""
+    longest_s = max(victims.durations_s, default=0.0)
+    missing = []
+    for kind in kinds:
+        durations_s = [fault.duration_s for fault in planned if fault.kind == kind]
+        if kind == KILL_POD and not durations_s:
+            missing.append(kind)
+        elif kind != KILL_POD and longest_s not in durations_s:
+            missing.append(f"{kind} for {longest_s:g} s")
+    return missing

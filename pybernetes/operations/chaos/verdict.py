@@ -4,6 +4,7 @@ An *outage* is a series of failed requests. It lasts from the start of the first
 last.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
@@ -30,6 +31,8 @@ class Breach:
     summary: str
     request: Request
     """The failed request, or the failed check, with which it began."""
+    earlier: Sequence[Request] = ()
+    """The failed requests that had used up the limit before."""
 
 
 def outages(requests: Sequence[Request]) -> list[list[Request]]:
@@ -48,7 +51,7 @@ def exceeded_limits(limits: Limits, requests: Sequence[Request]) -> Iterator[Bre
     failed = [request for request in requests if request.error]
     if limits.failed_max is not None and len(failed) > limits.failed_max:
         summary = f"Failed requests: {len(failed)}, but --max-failed is {limits.failed_max}."
-        yield Breach(summary, failed[limits.failed_max])
+        yield Breach(summary, failed[limits.failed_max], earlier=failed[: limits.failed_max])
     if limits.outage_max_s is None:
         return
     for outage in outages(requests):
@@ -89,6 +92,10 @@ def format_breach(breach: Breach, outcomes: Sequence[Outcome], run_started_s: fl
         timing = "during" if outcome.overlaps(request) else "after"
         at_s = outcome.started_s - run_started_s
         lines.append(f"  It broke {timing}: {outcome.fault.description}, at {at_s:.1f} s")
+    counts = Counter(outcome for failed in breach.earlier for outcome in suspects(failed, outcomes))
+    for outcome, count in counts.most_common():
+        at_s = outcome.started_s - run_started_s
+        lines.append(f"  Before that, {count} failed: {outcome.fault.description}, at {at_s:.1f} s")
     error = request.error.replace("\n", "\n    ")
     lines.append(f"  The error at {request.ended_s - run_started_s:.1f} s: {error}")
     return "\n".join(lines)

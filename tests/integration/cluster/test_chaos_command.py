@@ -80,7 +80,7 @@ def test_an_application_holds_while_another_node_fails(cluster):
     flags = ("--seconds=1", "--faults=pause", "--nodes=node-3", "--max-failed=0", url_flag(cluster))
     output = run(PYBERNETES, *chaos(cluster, *flags, "--check=kubectl get pod web-0"))
     assert "pause node-3" in output
-    assert output.endswith("The application held.\n")
+    assert output.endswith("The application held.\nNot tested: pause for 20 s.\n")
 
 
 def test_the_report_names_the_fault_and_its_command_repeats_the_run(cluster):

@@ -124,6 +124,10 @@ class World:
         assert not self.connects("guest", "svc/vault")
 
 
+def vault_policy():
+    return policy("vault", app("vault"), ingress=[{"from": [{"podSelector": app("clerk")}]}])
+
+
 @pytest.fixture(scope="module")
 def world(tmp_path_factory):
     with own_network():
@@ -134,7 +138,7 @@ def world(tmp_path_factory):
             test_world = World(cluster)
             ports = [{"port": 80, "nodePort": NODE_PORT}]
             test_world.apply(
-                policy("vault", app("vault"), ingress=[{"from": [{"podSelector": app("clerk")}]}]),
+                vault_policy(),
                 pod("vault", {"hostPort": HOST_PORT}, tier="web"),
                 pod("lobby", {}, tier="web"),
                 pod("clerk"),
@@ -268,6 +272,8 @@ def test_new_pod_waits_for_the_proxy_which_restarts_without_apiserver(world):
         faults.thaw(world.spec, "apiserver")
     world.refresh()
     assert [world.connects(each, "late") for each in ("clerk", "guest")] == [True, False]
+    world.kubectl("delete", "pod/late", "--now")  # it is behind the other tests' Service
+    world.refresh()
 
 
 def serves(world):
@@ -284,9 +290,10 @@ def test_table_is_removed_if_policies_were_deleted_during_downtime(world):
     while "policy" in run("nft", "list", "tables"):
         pass
     world.settle()
-    # both pods match the Service's selector
-    assert world.fetch("guest", "svc/vault") in ("vault", "late")
+    assert world.fetch("guest", "svc/vault") == "vault"
     annotations = json.loads(
         world.kubectl("get", "node/node-1", "-o=jsonpath={.metadata.annotations}")
     )
     assert annotations[policy_table.ANNOTATION] == policy_table.ENFORCED
+    world.apply(vault_policy())  # the core test may run after this one
+    world.settle()

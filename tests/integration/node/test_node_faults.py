@@ -185,7 +185,7 @@ def nodes(two_nodes):
     two_nodes.start(pod("server", "node-1", SERVER, readinessProbe=probe, livenessProbe=liveness))
     yield two_nodes
     two_nodes.run("node", "heal")
-    two_nodes.kubectl("delete", "pod", "server")
+    two_nodes.kubectl("delete", "pod", "server", "--ignore-not-found")
     until(two_nodes.node_readiness, "True")
 
 
@@ -279,6 +279,16 @@ def test_a_pause_outlasts_all_services_and_down_ends_every_fault(nodes):
     nodes.up()
     assert nodes.run("node") == "No node has a fault.\n"
     until(nodes.fetch, ["ok"], ignoring=(AssertionError,))
+
+
+def test_a_force_deleted_pod_runs_until_its_node_is_healed(nodes):
+    pid = nodes.server_pid()
+    nodes.run("node", "isolate", "node-1", "--from=control-plane")
+    nodes.kubectl("delete", "pod", "server", "--force")
+    until(nodes.node_readiness, "Unknown")
+    assert start_time(pid) is not None
+    nodes.run("node", "heal")
+    until(lambda: start_time(pid), None)
 
 
 def test_a_removed_node_takes_its_fault_with_it(two_nodes):

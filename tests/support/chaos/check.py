@@ -65,10 +65,7 @@ def containers_run_once(history: History) -> Iterator[str]:
 
 
 def ordinals_run_once(history: History) -> Iterator[str]:
-    """Check I6: a StatefulSet ordinal never has two running pods, unless one was abandoned.
-
-    I7 checks that an abandoned pod stops once its node is back.
-    """
+    """Check I6: a StatefulSet ordinal never has two running pods, unless one was abandoned."""
     for event, subject in history.witnessed:
         if event != "ordinal-twice":
             continue

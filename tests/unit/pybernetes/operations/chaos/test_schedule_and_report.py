@@ -1,6 +1,7 @@
 """The schedule and the report of `pybernetes chaos`."""
 
 import math
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
@@ -13,6 +14,7 @@ from pybernetes.operations.chaos.schedule import (
     Victims,
     application_schedule,
     node_durations_s,
+    omissions,
     schedule,
 )
 
@@ -75,6 +77,15 @@ def test_each_application_fault_has_its_turn_before_any_is_repeated():
     for seed in range(20):
         faults = application_schedule(seed, 600, APPLICATION_KINDS, VICTIMS)
         assert {fault.kind for fault in faults[: len(APPLICATION_KINDS)]} == set(APPLICATION_KINDS)
+
+
+def test_each_kind_gets_the_longest_duration_unless_the_report_says_otherwise():
+    victims = replace(VICTIMS, durations_s=(3, 20))
+    for seed in range(50):
+        long_run = application_schedule(seed, 600, APPLICATION_KINDS, victims)
+        assert omissions(long_run, APPLICATION_KINDS, victims) == []
+        short_run = application_schedule(seed, 15, ["stop"], victims)
+        assert omissions(short_run, ["stop"], victims) == ["stop for 20 s"]
 
 
 def test_node_faults_end_before_between_and_after_the_timeouts():

@@ -46,6 +46,14 @@ def test_the_report_names_the_fault_during_which_the_application_broke():
     ]
 
 
+def test_the_report_also_names_the_faults_that_used_up_a_limit():
+    (breach,) = breaches(Limits(failed_max=2), requests(".xx...x."), checks=[])
+    assert format_breach(breach, [KILL, STOP], run_started_s=100).splitlines()[1:3] == [
+        "  It broke during: kill pod db-0, at 6.0 s",
+        "  Before that, 2 failed: stop node-2 for 2.0 s, at 1.0 s",
+    ]
+
+
 def test_a_check_that_fails_later_is_blamed_on_the_last_fault_before_it():
     (breach,) = breaches(Limits(), [], checks=requests("........x."))
     assert format_breach(breach, [KILL, STOP], run_started_s=100).splitlines()[:2] == [
