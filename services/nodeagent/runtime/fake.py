@@ -135,6 +135,8 @@ class FakeRuntime(ContainerRuntime):
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         pod = self._world.pods.setdefault(config.uid, _Pod(config))
+        if pod.sandbox is not None:
+            return
         # The time tells the agent that the earlier runs were in another sandbox.
         pod.sandbox = Sandbox(config.ip, created_at=self._clock.now() if pod.runs else None)
 
