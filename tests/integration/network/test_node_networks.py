@@ -69,6 +69,7 @@ for target in sys.argv[1:]:
     sock.send(b"GET / HTTP/1.0\\r\\n\\r\\n")
     print(sock.recv(9999).decode().splitlines()[-1])
 """
+FETCH = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=20).read().decode())"
 
 
 def pod(name: str, node: str, *, host_network: bool = False, host_port: int = 0) -> dict[str, Any]:
@@ -371,6 +372,34 @@ def test_a_node_that_boots_has_forgotten_its_connections(lab: Lab):
         lab.wait_connected()
         with pytest.raises(ConnectionResetError):
             request(connection)
+
+
+def test_an_ingress_outlives_the_first_node(lab: Lab):
+    backend = {"service": {"name": "web", "port": {"number": PORT}}}
+    ingress = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": {"name": "web"},
+        "spec": {"defaultBackend": backend, "rules": [{"host": "web.localhost"}]},
+    }
+
+    def server(client: str) -> str:
+        try:
+            answer = lab.pyb.exec(client, "python3", "-IS", "-c", FETCH, "http://web.localhost")
+        except CommandError as error:  # the Ingress is not served yet
+            return str(error)
+        return answer.split()[0]
+
+    lab.pyb.apply(ingress)
+    until(lambda: server("host-1"), "web-2")
+    lab.run("node", "stop", "node-1")
+    try:
+        assert [server("web-2"), server("host-2")] == ["web-2", "web-2"]
+    finally:
+        lab.run("node", "heal")
+    lab.wait_connected()
+    assert server("host-1") == "web-2"
+    lab.pyb.delete("ingress", "web")
 
 
 def test_a_new_holder_gets_new_node_networks(lab: Lab):
