@@ -6,7 +6,7 @@ balancer offers one. An attempt ends in one of three ways:
 - The backend accepts, and the dial succeeds.
 - The connect fails. The backend is ejected, and the next attempt begins.
 - The backend is silent for CONNECT_TIMEOUT_S while a healthy one is untried, which counts as a
-  failure. Without such an alternative, the attempt goes on.
+  failure. Without such an alternative, the attempt goes on. A node fault ejects no backend.
 
 Nothing is read from the client meanwhile, so it does not notice a change of backend.
 """
@@ -147,11 +147,14 @@ class Dialer:
     def on_connect_failed(self, dial: Dial, error_number: int) -> None:
         """Give up on the backend of the current attempt, and try the next."""
         backend = dial.tried[-1]
+        assert dial.backend_side is not None
+        is_cut = dial.backend_side.is_cut
         self.cancel(dial)
         # The destinations of the egress relay are not Services' backends. Nothing would ever
         # remove them from the outliers.
         if error_number not in _LOCAL_ERRNOS and dial.route.service:
-            self._outliers.record_failure(backend, self._loop.time())
+            if not is_cut:  # other clients may well reach the backend
+                self._outliers.record_failure(backend, self._loop.time())
             if len(dial.tried) == 1 and not _is_merely_busy(dial, error_number):
                 dial.first_error = error_number
         log.debug(
