@@ -27,6 +27,7 @@ from ..core.faults import ruleset
 from ..core.faults.cuts import ADDRESSES_MAX, NO_SIDE, Cuts, find_landmarks
 from ..core.faults.ruleset import SparedLeg
 from ..core.faults.stale_routes import StaleRoutes
+from ..core.firewall import MUTED_PRIORITY
 from ..core.table import PROTOCOLS, Backend, Front, Route
 from ..firewall.nftables import Nftables
 from ..relay.cuts import set_deaf
@@ -132,8 +133,10 @@ class Enforcer:
         if cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend):
             return False
         # Only a socket with a priority takes its client's IP; see `firewall/client_addresses.py`.
-        has_priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
-        source_ips = {client_ip} if has_priority else {client_ip, *cuts.landmarks.host_ips}
+        # Muting overwrites the priority, so that either source is possible.
+        priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
+        has_client_ip = priority not in (0, MUTED_PRIORITY)
+        source_ips = {client_ip} if has_client_ip else {client_ip, *cuts.landmarks.host_ips}
         backend_side = cuts.side_of(Front(*backend, front.protocol))
         cut_ips = [ip for ip in source_ips if cuts.is_cut(cuts.side_of_ip(ip), backend_side)]
         if cut_ips:
@@ -146,8 +149,10 @@ class Enforcer:
 
     def _client_side(self, cuts: Cuts, client_ip: str) -> str:
         side = cuts.side_of_ip(client_ip)
+        nodes = self._parts.compiler.nodes
         # The host uses a node's IP or a ClusterIP as the source when it connects to that address.
-        is_host = side == NO_SIDE or (side != OUTSIDE and self._is_host(client_ip))
+        is_shared_ip = client_ip in nodes.addresses and client_ip not in nodes.own_networks
+        is_host = side == NO_SIDE or (is_shared_ip and self._is_host(client_ip))
         return OUTSIDE if is_host else side
 
     def _spare(self, legs: set[SparedLeg]) -> None:
