@@ -7,8 +7,11 @@ A new proxy *inherits* the sockets of the old one (see `handover`). Whenever it 
 import asyncio
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 from weakref import WeakValueDictionary
+
+from .cuts import set_deaf
 
 
 class Key(NamedTuple):
@@ -50,6 +53,9 @@ class Bound:
         inherited = self.inherited.pop(key, None)
         if not self.inherited:
             self.is_all_claimed.set()
+        if inherited is not None and key.kind == socket.SOCK_STREAM:
+            with suppress(OSError):  # a kernel without the option has no deaf sockets
+                set_deaf(inherited, False)  # the node fault that deafened it may have ended
         sock = self._served[key] = factory(inherited)
         self.on_claim()
         return sock
