@@ -126,8 +126,10 @@ class Enforcer:
         client_side = self._client_side(cuts, client_ip)
         return cuts.is_cut(client_side, cuts.entry_side(client_side, front))
 
-    def admits(self, leg: socket.socket, client_ip: str, front: Front, backend: Backend) -> bool:
-        """Return whether a client may reach a backend; if so, spare `leg` if it needs that."""
+    def let_through(
+        self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
+    ) -> bool:
+        """Spare `leg` if it needs that. Return False instead if a fault cuts the connection."""
         cuts = self._cuts
         assert cuts is not None
         if cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend):

@@ -2,6 +2,8 @@
 
 The sockets of a connection that is cut are *deaf*: the kernel drops what they receive. So neither
 end gets an acknowledgement, a FIN or a reset, and both go on when the fault ends.
+
+In the relay, a `Side` is always a socket. Only the `Judge` knows the sides of a partition.
 """
 
 import socket
@@ -20,10 +22,13 @@ class Judge(Protocol):
     def is_entry_cut(self, client_ip: str, front: Front) -> bool:
         """Return whether a client's packets must not reach a frontend."""
 
-    def admits(self, leg: socket.socket, client_ip: str, front: Front, backend: Backend) -> bool:
-        """Return whether a client may reach a backend; if so, let the packets of `leg` pass.
+    def let_through(
+        self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
+    ) -> bool:
+        """Let the packets of `leg` pass. Return False instead if a fault cuts the connection.
 
-        `leg` is the relay's socket for that backend, before or after its connect.
+        `leg` is the relay's socket for that backend, before or after its connect. This may bind it,
+        and write to nftables.
         """
 
 

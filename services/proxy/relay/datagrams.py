@@ -132,14 +132,16 @@ class Datagrams:
         return (self._balancers_by_front[front] for front, _ in self._flows)
 
     def review_cuts(self) -> None:
-        """Cut the flows that `network.judge` does not admit, and heal the others."""
+        """Cut the flows that `network.judge` does not let through, and heal the others."""
         for flow in self._flows.values():
-            flow.is_cut = not self._is_admitted(flow)
+            flow.is_cut = not self._let_through(flow)
 
-    def _is_admitted(self, flow: _Flow) -> bool:
+    def _let_through(self, flow: _Flow) -> bool:
         judge = self._network.judge
+        if judge is None:
+            return True
         front = self._balancers_by_front[flow.front].route.front
-        return judge is None or judge.admits(flow.backend_sock, flow.client_ip, front, flow.backend)
+        return judge.let_through(flow.backend_sock, flow.client_ip, front, flow.backend)
 
     def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
@@ -238,7 +240,7 @@ class Datagrams:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None
         flow = self._flows[front, client] = _Flow(front, client, client_ip, sock, backend)
-        flow.is_cut = judge is not None and not self._is_admitted(flow)
+        flow.is_cut = judge is not None and not self._let_through(flow)
         self._load.opened(backend)
         self._loop.add_reader(sock, self._relay_from_backend, flow)
         self._touch(flow)

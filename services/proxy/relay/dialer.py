@@ -112,7 +112,8 @@ class Dialer:
         side.backend = backend
         side.dial = dial
         judge = network.judge
-        if judge is not None and not judge.admits(sock, dial.client_ip, dial.route.front, backend):
+        front = dial.route.front
+        if judge is not None and not judge.let_through(sock, dial.client_ip, front, backend):
             set_cut(side, True)  # so the backend is silent
             dial.was_cut |= len(dial.tried) == 1
         dial.backend_side = side

@@ -182,17 +182,17 @@ class Engine:
         self._streams.close_sockets()
 
     def review_cuts(self) -> None:
-        """Cut the connections that `network.judge` does not admit, and heal the others."""
+        """Cut the connections that `network.judge` does not let through, and heal the others."""
         if self._handshakes is not None:
             self._handshakes.set_judge(self.network.judge)
         for side in self.sides():
             if side.backend is None:
                 continue  # a client's side follows its backend's
-            is_cut = not self._is_admitted(side)
+            is_cut = not self._let_through(side)
             if is_cut != side.is_cut:
                 self._set_cut(side, is_cut)
 
-    def _is_admitted(self, backend_side: Side) -> bool:
+    def _let_through(self, backend_side: Side) -> bool:
         judge = self.network.judge
         if judge is None:
             return True
@@ -201,7 +201,7 @@ class Engine:
         assert origin.balancer is not None
         assert backend_side.backend is not None
         front = origin.balancer.route.front
-        return judge.admits(backend_side.sock, origin.client_ip, front, backend_side.backend)
+        return judge.let_through(backend_side.sock, origin.client_ip, front, backend_side.backend)
 
     def _set_cut(self, backend_side: Side, is_cut: bool) -> None:
         """Cut or heal an attempt to connect, or both sides of an open connection."""
