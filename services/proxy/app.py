@@ -284,6 +284,7 @@ def _serving_faults(
     )
     faults = Faults(parts)
     proxy.writers.start(faults.run(), "faults")
+    proxy.tasks.create_task(faults.follow_record(), name="faults-while-draining")
     return fault_enforcer.serving(config.node_faults, fault_directory.PROXY, faults, proxy.tasks)
 
 

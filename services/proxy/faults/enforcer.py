@@ -35,7 +35,7 @@ from ..relay.sockets import is_local_address
 from .parts import Parts
 
 REVIEW_S: Final = 1.0
-"""The interval in which closed legs leave the table, and failures are retried."""
+"""The interval in which landmarks are updated, closed legs forgotten, and failures retried."""
 ANY_POD_NUMBER: Final = 2
 """The position of an address in the pod network that is no node's."""
 
@@ -78,17 +78,16 @@ class Enforcer:
 
     def enforce(self, faults: NodeFaults) -> None:
         """Make these faults real, and end all others. Raises OSError."""
-        rebooted_ips = {
-            node.address
-            for name, node in self._parts.compiler.nodes.by_name.items()
-            if self._faults.has(Kind.STOP, name) and not faults.has(Kind.STOP, name)
-        }
+        rebooted_ips = self._rebooted_ips(faults)
         self._faults = faults
         if faults.networks:
             self._is_active.set()
-            self._parts.follower.apply_routes = self._apply_routes
+            self._parts.follower.apply_routes = self._serve_routes
             self._serve_routes({})
-            self._review(is_forced=True)
+            if self._inherits_table():
+                self._judge_by(self._observe(faults))
+            else:
+                self._review(is_forced=True)
         else:
             self._nftables.remove(self._table, nft.BRIDGE)
             self._serve_routes({})
@@ -96,6 +95,19 @@ class Enforcer:
             self._release_relay()
         self._parts.engine.forget_connections(rebooted_ips)
         log.info("enforced", faults="; ".join(fault.describe() for fault in faults.faults))
+
+    def enforce_in_relay(self, faults: NodeFaults) -> None:
+        """Like `enforce`, but leave the table and the routes to a successor. Raises OSError."""
+        rebooted_ips = self._rebooted_ips(faults)
+        legs = set()
+        if faults.networks:
+            legs = self._judge_by(self._observe(faults))
+        elif self._cuts is not None:
+            self._release_relay()
+        self._faults = faults
+        self._parts.engine.forget_connections(rebooted_ips)
+        if legs:  # each table that the successor writes lacks them
+            self._spare(legs)
 
     async def run(self) -> None:
         """Review the enforcement while there are faults, until cancelled."""
@@ -107,6 +119,7 @@ class Enforcer:
                     is_missing = await self._goes_missing(within_s=REVIEW_S)
                     if self._is_active.is_set():
                         self._review(is_forced=is_missing)
+                        self._forget_closed_legs()
                     last_error = ""
                 except OSError as error:
                     if str(error) != last_error:
@@ -114,8 +127,22 @@ class Enforcer:
                     last_error = str(error)
                     await asyncio.sleep(REVIEW_S)
         finally:
-            # After an upgrade, this proxy would not learn of the healing. The table stays.
-            self._release_relay()
+            self._is_active.clear()  # no scheduled review may replace a successor's table
+
+    def _rebooted_ips(self, new_faults: NodeFaults) -> set[str]:
+        return {
+            node.address
+            for name, node in self._parts.compiler.nodes.by_name.items()
+            if self._faults.has(Kind.STOP, name) and not new_faults.has(Kind.STOP, name)
+        }
+
+    def _inherits_table(self) -> bool:
+        """Return whether an earlier proxy has left a table, and this one knows no landmarks yet.
+
+        That table stays until the first routes change the landmarks.
+        """
+        is_starting = self._cuts is None and not self._parts.listeners.routes
+        return is_starting and self._nftables.has_table(self._table, nft.BRIDGE)
 
     # -- the relay's questions
 
@@ -166,13 +193,11 @@ class Enforcer:
 
     # -- routes
 
-    def _apply_routes(self, changes: Mapping[Front, Route | None]) -> None:
-        """Take the place of `Listeners.apply` while there are faults."""
-        self._serve_routes(changes)
-        self._review_soon()
-
     def _serve_routes(self, changes: Mapping[Front, Route | None]) -> None:
-        """Serve the current routes, combined with the stale ones of the nodes that are cut off."""
+        """Serve the current routes, combined with the stale ones of the nodes that are cut off.
+
+        This takes the place of `Listeners.apply` while there are faults.
+        """
         compiler = self._parts.compiler
         listeners = self._parts.listeners
         current = compiler.table.routes
@@ -201,6 +226,7 @@ class Enforcer:
             if self._is_active.is_set():
                 with suppress(OSError):  # `run` retries, and logs the error
                     self._review(is_forced=False)
+                self._review_listeners()
 
         if self._is_active.is_set() and not self._is_review_scheduled:
             self._is_review_scheduled = True
@@ -211,19 +237,32 @@ class Enforcer:
         cuts = self._observe(self._faults)
         old = self._cuts
         has_changed = old is None or (old.faults, old.landmarks) != (cuts.faults, cuts.landmarks)
-        if is_forced or has_changed or self._spared:
+        if is_forced or has_changed:
             # The table comes first: a connection that is healed probes its ends at once.
-            if is_forced or has_changed:
-                self._write_table(cuts, self._spared)
-            self._cuts = cuts
-            self._network.judge = self
-            legs = self._new_table_legs = set()
-            self._parts.engine.review_cuts()
-            self._parts.listeners.review_cuts()
-            self._new_table_legs = None
-            if legs != self._spared:
-                self._write_table(cuts, legs)
-        self._review_listeners()
+            self._write_table(cuts, self._spared)
+            self._review_connections(cuts)
+
+    def _forget_closed_legs(self) -> None:
+        if self._cuts is not None and self._spared:
+            self._review_connections(self._cuts)
+
+    def _review_connections(self, cuts: Cuts) -> None:
+        legs = self._judge_by(cuts)
+        if legs != self._spared:
+            self._write_table(cuts, legs)
+
+    def _judge_by(self, cuts: Cuts) -> set[SparedLeg]:
+        """Cut and heal the relay's sockets; return the legs that the table must spare."""
+        is_new = cuts is not self._cuts
+        self._cuts = cuts
+        self._network.judge = self
+        legs = self._new_table_legs = set()
+        self._parts.engine.review_cuts()
+        self._parts.listeners.review_cuts()
+        self._new_table_legs = None
+        if is_new:
+            self._review_listeners()
+        return legs
 
     def _write_table(self, cuts: Cuts, spared: set[SparedLeg]) -> None:
         self._nftables.commit(ruleset.creation(self._table, cuts, spared), nft.BRIDGE)

@@ -3,8 +3,9 @@
 import asyncio
 from contextlib import suppress
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
@@ -18,6 +19,8 @@ from .parts import Parts
 if TYPE_CHECKING:
     from .enforcer import Enforcer
 
+POLL_S: Final = 1.0
+
 
 class Faults:
     """The proxy's `fault_enforcer.Enforcer`."""
@@ -28,7 +31,7 @@ class Faults:
         self._table = fault_table(IPv4Network(parts.config.cluster_cidr))
         self._enforcer: Enforcer | None = None
         self._has_enforcer = asyncio.Event()
-        self._is_retired = False
+        self._is_retired = asyncio.Event()
 
     async def refusal(self, faults: NodeFaults) -> str:
         """Return why the packets of these faults would not vanish; else ""."""
@@ -53,7 +56,7 @@ class Faults:
         nftables = self._nftables
         if nftables is None:
             return
-        if self._is_retired:
+        if self._is_retired.is_set():
             raise OSError("the proxy is being upgraded; try again")
         if faults.networks or self._enforcer is not None or self._has_table(nftables):
             self._load_enforcer(nftables).enforce(faults)
@@ -65,7 +68,23 @@ class Faults:
             assert self._enforcer is not None
             await self._enforcer.run()
         finally:
-            self._is_retired = True
+            self._is_retired.set()
+
+    async def follow_record(self) -> None:
+        """Once `run` is cancelled, keep the faults in force for the connections that drain.
+
+        The requests go to the next proxy then, so this polls the record.
+
+        Differs: a proxy that has never had a fault leaves its connections to the table. It cannot
+        import the enforcer any more, as an upgrade has replaced the package.
+        """
+        await self._is_retired.wait()
+        while self._enforcer is not None:
+            # The next proxy reports a damaged record, and may not have written its table yet.
+            with suppress(OSError, ValueError):
+                faults = fault_directory.read(self._parts.config.node_faults)
+                self._enforcer.enforce_in_relay(faults)
+            await asyncio.sleep(POLL_S)
 
     def _load_enforcer(self, nftables: Nftables) -> "Enforcer":
         if self._enforcer is None:

@@ -273,13 +273,28 @@ def test_a_fault_outlasts_the_proxy_and_a_flush_of_its_table(lab):
     nft(lab, "delete", "table", "bridge", table)
     until(lambda: fault_tables(lab), [table])
     assert_enforced(lab, ways, faults)
-    # A new supervisor replaces the proxy by a handover. It restarts the agents too, which then
-    # read the record; with this fault, their nodes stay Ready.
-    faults = lab.record(*FAULTS["isolate from a node"])
+
+
+def test_a_fault_outlasts_a_handover_and_ends_for_the_old_proxy_too(lab):
+    ways = lab.ways()
+    relayed = [way for way in ways if way.kind == TCP and way.name in ("Service", "NodePort")]
     old_proxy = run_dir.pid_of(lab.spec.run, "proxy")
-    service_faults.kill(lab.spec, "supervisor")
-    lab.run("up")
+
+    async def scenario():
+        connections = [lab.connection(way) for way in relayed]
+        await ask_all(connections)
+        # A new supervisor replaces the proxy by a handover. It restarts the agents too, which then
+        # read the record; with this fault, their nodes stay Ready.
+        faults = lab.record(*FAULTS["isolate from a node"])
+        service_faults.kill(lab.spec, "supervisor")
+        await asyncio.to_thread(lab.run, "up")
+        async with only_cut_ways_are_silent(lab, connections, faults) as waiting:
+            lab.record()
+            await finish(waiting)
+
+    lab.serve_during(scenario)
     assert run_dir.wait_gone(old_proxy, PATIENCE_S)
+    faults = lab.record(*FAULTS["isolate from a node"])
     assert_enforced(lab, ways, faults)
     lab.record()
     assert_enforced(lab, ways, NodeFaults())
