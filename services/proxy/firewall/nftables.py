@@ -58,14 +58,14 @@ class Nftables:
 
     def __init__(self, connect: Callable[[], socket.socket] = _open_host_socket) -> None:
         """`connect` returns a new NETLINK_NETFILTER socket in that namespace."""
-        self._connect = connect
+        self.connect = connect
 
     def commit(self, messages: Sequence[nft.Message], family: int = nft.IPV4) -> None:
         """Apply all changes or none. Blocks."""
         changes = (
-            _frame(SUBSYSTEM << 8 | kind, flags, body, family) for kind, flags, body in messages
+            frame(SUBSYSTEM << 8 | kind, flags, body, family) for kind, flags, body in messages
         )
-        self._request(b"".join((_frame(BATCH_BEGIN), *changes, _frame(BATCH_END))))
+        self._request(b"".join((frame(BATCH_BEGIN), *changes, frame(BATCH_END))))
 
     def filter_chains(self) -> list[Chain]:
         """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
@@ -102,7 +102,7 @@ class Nftables:
         """Return whether a table exists. Blocks."""
         try:
             self._request(
-                _frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name}, family)
+                frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name}, family)
             )
         except OSError as error:
             if error.errno not in (errno.ENOENT, *NO_NFTABLES_ERRNOS):
@@ -127,7 +127,7 @@ class Nftables:
     @contextmanager
     def notifications(self) -> Iterator[socket.socket]:
         """Yield a netlink socket subscribed to all ruleset changes."""
-        with self._connect() as events:
+        with self.connect() as events:
             events.setblocking(False)
             events.bind((0, 0))  # the kernel chooses the port; no multicast groups yet
             events.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NOTIFICATIONS)
@@ -140,8 +140,8 @@ class Nftables:
 
         `selector` has the attributes that the objects must have. `family` 0 means all families.
         """
-        with self._connect() as kernel:
-            kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, selector, family))
+        with self.connect() as kernel:
+            kernel.send(frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, selector, family))
             while True:
                 received = kernel.recv(RESPONSE_BYTES_MAX)
                 _raise_errors(received)
@@ -153,7 +153,7 @@ class Nftables:
 
     def _request(self, frames: bytes) -> None:
         """Send frames. The kernel handles them within `send`, and has queued any error by then."""
-        with self._connect() as kernel:
+        with self.connect() as kernel:
             kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)  # errors do not echo the request
             if len(frames) >= RESPONSE_BYTES_MAX:
                 _enlarge_send_buffer(kernel, len(frames))
@@ -167,7 +167,7 @@ def _decode_string(value: bytes) -> str:
     return value.rstrip(b"\0").decode(errors="replace")
 
 
-def _frame(
+def frame(
     kind: int, flags: int = 0, content: nft.Attributes | None = None, family: int = nft.IPV4
 ) -> bytes:
     """Encode one request. A batch's begin and end markers have no content and no family."""

@@ -20,6 +20,7 @@ from ..core.balancer import Balancer, Load
 from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import UDP, Backend
+from ..firewall.conntrack import Conntrack
 from . import packets
 from .packets import Address
 from .sockets import HOST, Network, Place, connected_datagram_socket
@@ -84,6 +85,7 @@ class Datagrams:
         """`report_failure` is called for each flow that its backend refuses."""
         self._report_failure = report_failure
         self._network = network
+        self._conntrack = None if network.nftables is None else Conntrack(network.nftables)
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
@@ -126,6 +128,8 @@ class Datagrams:
             self.close(sock)
         if self._sweep_timer is not None:
             self._sweep_timer.cancel()
+        if self._conntrack is not None:
+            self._conntrack.close()
 
     def balancers(self) -> Iterator[Balancer]:
         """Yield the balancer of each flow."""
@@ -239,6 +243,8 @@ class Datagrams:
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None
+        if self._conntrack is not None:
+            self._conntrack.forget_flow(sock)
         flow = self._flows[front, client] = _Flow(front, client, client_ip, sock, backend)
         flow.is_cut = judge is not None and not self._let_through(flow)
         self._load.opened(backend)

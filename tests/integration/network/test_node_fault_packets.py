@@ -12,8 +12,9 @@ from pybernetes.cluster.spec import load
 from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
 from pybernetes.operations import faults as service_faults
+from pybernetes.services.proxy.sync import snapshot
 from pybernetes.testing.ports import free_port
-from tests.support.fault_lab import CONNECT_ONLY, IMAGE, PATIENCE_S, TCP, Lab
+from tests.support.fault_lab import CONNECT_ONLY, IMAGE, NODES, PATIENCE_S, TCP, Lab
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.rootless_user import rootless_user
@@ -261,9 +262,20 @@ def test_no_client_learns_that_a_server_has_died_until_healing(lab):
     lab.serve_during(scenario)
 
 
+def saved_ready_services(lab):
+    saved = snapshot.load(lab.spec.data_dir / "proxy")
+    return {
+        entry.key[1]
+        for entry in (saved.entries if saved else ())
+        for endpoint_slice in entry.slices
+        if any(endpoint.conditions.ready for endpoint in endpoint_slice.endpoints)
+    }
+
+
 def test_a_fault_outlasts_the_proxy_and_a_flush_of_its_table(lab):
-    # A new UDP flow may meet the conntrack entry of an old proxy's, and so get another client's IP.
-    ways = [way for way in lab.ways() if way.kind == TCP or way.name == "DNS"]
+    ways = lab.ways()
+    # The isolated nodes will keep the routes that the next proxy restores.
+    until(lambda: saved_ready_services(lab).issuperset(NODES))
     faults = lab.record(*FAULTS["isolate a zone"])
     (table,) = fault_tables(lab)
     service_faults.kill(lab.spec, "proxy")
