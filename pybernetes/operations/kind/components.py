@@ -39,6 +39,7 @@ FIXED_FIELDS = (
     "service_account_key",
     "component_endpoints",
     "metrics_targets",
+    "node_faults",
     "resource_metrics_discovery",
     "addons",
     "emulated_version",
