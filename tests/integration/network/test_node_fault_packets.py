@@ -4,6 +4,7 @@ import asyncio
 import os
 import socket
 from contextlib import ExitStack, asynccontextmanager
+from ipaddress import IPv4Network
 
 import pytest
 
@@ -12,6 +13,7 @@ from pybernetes.cluster.spec import load
 from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
 from pybernetes.operations import faults as service_faults
+from pybernetes.services.proxy.core.firewall import fault_table
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.testing.ports import free_port
 from tests.support.fault_lab import CONNECT_ONLY, IMAGE, NODES, PATIENCE_S, TCP, Lab
@@ -187,7 +189,11 @@ def nft(lab, *arguments):
 
 
 def fault_tables(lab):
-    return [line.split()[-1] for line in nft(lab, "list", "tables", "bridge").splitlines()]
+    tables = [line.split()[-1] for line in nft(lab, "list", "tables", "bridge").splitlines()]
+    if run_dir.pid_of(lab.spec.run, "network"):
+        return tables
+    # The host also has the tables of other tests' clusters.
+    return [table for table in tables if table == fault_table(IPv4Network(lab.spec.pod_cidr))]
 
 
 def ready_endpoints(lab, service):
