@@ -134,7 +134,13 @@ def test_a_process_that_another_resumes_is_named(is_stopped_again):
             processes.confirm(threads)
 
 
-def test_a_process_that_does_not_stop_is_named(monkeypatch):
-    monkeypatch.setattr(processes, "SETTLE_S", 0)
+def test_a_process_that_does_not_stop_is_named():
     with started("sleep", "900") as sleep, pytest.raises(OSError, match=r"\(sleep\) did not stop"):
-        processes.stop([sleep.pid], lambda _: None)
+        processes.stop([sleep.pid], lambda _: None, settle_s=0)
+
+
+def test_a_process_is_killed_even_if_it_has_not_stopped(monkeypatch):
+    monkeypatch.setattr(processes, "KILL_SETTLE_S", 0)
+    with started("sleep", "900") as sleep:
+        processes.kill([sleep.pid], lambda _: None)
+        assert sleep.wait() == -signal.SIGKILL
