@@ -143,4 +143,4 @@ def test_a_process_is_killed_even_if_it_has_not_stopped(monkeypatch):
     monkeypatch.setattr(processes, "KILL_SETTLE_S", 0)
     with started("sleep", "900") as sleep:
         processes.kill([sleep.pid], lambda _: None)
-        assert sleep.wait() == -signal.SIGKILL
+        assert os.waitid(os.P_PID, sleep.pid, os.WEXITED | os.WNOWAIT).si_status == signal.SIGKILL
