@@ -140,14 +140,7 @@ SILENCE = ["Terminated", "failed"]
 
 @pytest.fixture(
     scope="module",
-    params=[
-        pytest.param("process", marks=pytest.mark.xdist_group("faults-process")),
-        pytest.param("rootless", marks=pytest.mark.xdist_group("faults-rootless")),
-        pytest.param(
-            "docker", marks=[pytest.mark.docker, pytest.mark.xdist_group("faults-docker")]
-        ),
-        pytest.param("cri", marks=pytest.mark.xdist_group("faults-cri")),
-    ],
+    params=["process", "rootless", pytest.param("docker", marks=pytest.mark.docker), "cri"],
 )
 def two_nodes(request, tmp_path_factory):
     kind = request.param

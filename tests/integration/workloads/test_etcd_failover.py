@@ -155,7 +155,7 @@ def test_another_member_leads_and_no_acknowledged_write_is_lost(
         user.run("node", fault, pyb.get("pod", old_leader)["spec"]["nodeName"])
         try:
             if fault == "isolate":
-                with pytest.raises(CommandError, match="deadline exceeded"):
+                with pytest.raises(CommandError, match=r"deadline exceeded|request timed out"):
                     pyb.exec(old_leader, "etcdctl", "--command-timeout=1s", "put", "lost", "")
             until(lambda: leaders(pyb, others), what="a new leader")
             wait_for_more(acknowledged)
