@@ -85,7 +85,9 @@ class NodeNetworks:
         """Return a non-blocking socket in a node's network. Blocks. Raises OSError."""
         path = self.namespace_file(node_ip)
         if self.holder is None:
-            return socket_inside(path, family, kind | socket.SOCK_NONBLOCK, protocol)
+            sock = socket_inside(path, family, kind, protocol)
+            sock.setblocking(False)
+            return sock
         arguments = {"path": str(path), "family": family, "kind": kind, "protocol": protocol}
         _, sockets = self.holder.call("node_socket", **arguments)
         return sockets[0]
