@@ -64,5 +64,7 @@ def is_paused_on_purpose(spec: ClusterSpec, process: str) -> bool:
         faults = read(spec)
     except (ClusterError, OSError):  # the agent's successor will report that
         return False
-    nodes = (spec.node_name(number) for number in spec.node_numbers if f"node-{number}" == process)
-    return any(faults.has(Kind.PAUSE, node) for node in nodes)
+    for number in spec.node_numbers:
+        if process == f"node-{number}":
+            return faults.has(Kind.PAUSE, spec.node_name(number))
+    return False

@@ -125,15 +125,26 @@ def _new_fault(spec: ClusterSpec, kind: Kind, nodes: Sequence[str], peers: Seque
 def _with_fault_if_possible(spec: ClusterSpec, active: NodeFaults, fault: Fault) -> NodeFaults:
     """Return the faults with a new one, unless it would be incomplete."""
     _require_possible(spec, fault, active)
-    proposed = active.with_fault(fault, _networks_of(spec, _nodes_in(fault)))
+    concerned = _nodes_in(fault)
+    proposed = active.with_fault(fault, _networks_of(spec, concerned))
     # A node that is down has passed this check already, and a paused one cannot answer.
-    up_nodes = {node for node in _nodes_in(fault) if not active.is_down(node)}
-    for enforcers in (fault_requests.agents(spec, up_nodes), fault_requests.proxies(spec)):
-        for enforcer, reason in fault_requests.refusals(spec, enforcers, proposed).items():
-            is_ambiguous = enforcer.node and len(_nodes_in(fault)) > 1
-            cause = f"{enforcer.node}: {reason}" if is_ambiguous else reason
-            raise ClusterError(f"cannot {fault.kind} {format_names(fault.nodes)}: {cause}")
+    up_nodes = {node for node in concerned if not active.is_down(node)}
+    _require_enforceable(spec, fault, proposed, fault_requests.agents(spec, up_nodes))
+    _require_enforceable(spec, fault, proposed, fault_requests.proxies(spec))
     return proposed
+
+
+def _require_enforceable(
+    spec: ClusterSpec, fault: Fault, proposed: NodeFaults, enforcers: Sequence[Enforcer]
+) -> None:
+    """Refuse a new fault with the first reason that one of these enforcers gives."""
+    refusals = fault_requests.refusals(spec, enforcers, proposed)
+    if not refusals:
+        return
+    enforcer, reason = next(iter(refusals.items()))
+    if enforcer.node and len(_nodes_in(fault)) > 1:  # say which of the nodes it is about
+        reason = f"{enforcer.node}: {reason}"
+    raise ClusterError(f"cannot {fault.kind} {format_names(fault.nodes)}: {reason}")
 
 
 def _require_possible(spec: ClusterSpec, fault: Fault, active: NodeFaults) -> None:
@@ -141,7 +152,8 @@ def _require_possible(spec: ClusterSpec, fault: Fault, active: NodeFaults) -> No
     for node in sorted(fault.nodes):
         if fault.kind is Kind.PAUSE and active.has(Kind.STOP, node):
             raise ClusterError(f"cannot pause {node}: it is stopped; heal it first")
-    for node in control_plane_nodes(spec) & _nodes_in(fault):
+    if refused := control_plane_nodes(spec) & _nodes_in(fault):
+        node = min(refused)
         raise ClusterError(
             f"cannot {fault.kind} {node}: the control plane only seems to run there; choose a"
             f" worker, use `--from {CONTROL_PLANE_PEER}`, or break the API server with"
@@ -175,11 +187,13 @@ def _acts_before_proxy(node: str, before: NodeFaults, after: NodeFaults) -> bool
         return False  # its dying pods must not be able to send a FIN
     if before.has(Kind.STOP, node):
         return True  # its dead pods' sockets still have FINs to send, until it boots
-    return after.is_cut(node, OUTSIDE) and not before.is_down(node)  # or probes would fail
+    if before.has(Kind.PAUSE, node):
+        return False  # its overdue probes run as soon as it wakes
+    return after.is_cut(node, OUTSIDE)  # its probes must move into the pods, or they would fail
 
 
 def _wake_unless_paused(spec: ClusterSpec, process: str) -> None:
-    """Let an agent continue that has frozen itself for a pause that is over."""
+    """Send SIGCONT to an agent, which has frozen itself if its node was paused until now."""
     pid = run_dir.pid_of(spec.run, process)
     if pid and not fault_record.is_paused_on_purpose(spec, process):
         with suppress(ProcessLookupError):
@@ -192,7 +206,7 @@ def _nodes_in(fault: Fault) -> frozenset[str]:
 
 
 def _networks_of(spec: ClusterSpec, nodes: Collection[str]) -> dict[str, tuple[str, ...]]:
-    """Return the CIDRs of the real nodes. A rootless node's pods are in another range than it."""
+    """Return the CIDRs of the real nodes. A rootless node has one for itself, and one for pods."""
     if spec.runtime == "fake":
         return {}
     pod_range = IPv4Network(rootless.pod_cidr(spec))

@@ -323,10 +323,9 @@ async def freeze_volumes(spec: ClusterSpec) -> AsyncIterator[int]:
 
     Raises ClusterError, also after the block if a node has not kept its PVs unchanged.
     """
-    for fault in fault_record.read(spec).faults:
-        raise ClusterError(
-            f"cannot copy volumes while {fault.describe()}; run `pybernetes node heal`"
-        )
+    if faults := fault_record.read(spec).faults:
+        state = faults[0].describe()
+        raise ClusterError(f"cannot copy volumes while {state}; run `pybernetes node heal`")
     async with AsyncExitStack() as stack:  # always in one order, so two saves cannot deadlock
         paused = 0
         for number in spec.node_numbers:

@@ -162,16 +162,19 @@ def application_schedule(
         if kind == KILL_POD:
             fault = Fault(at_s, kind, victims.pod_selector, position=rng.random())
         else:
-            remaining_s = seconds - at_s
-            fitting_s = [each for each in victims.durations_s if each <= remaining_s] or [
-                remaining_s
-            ]
+            fitting_s = _fitting_durations_s(victims, remaining_s=seconds - at_s)
             is_first_turn = len(faults) < len(kinds)
             duration_s = max(fitting_s) if is_first_turn else rng.choice(fitting_s)
             fault = _node_fault(rng, kind, victims, at_s=at_s, duration_s=duration_s)
         faults.append(fault)
         at_s += fault.duration_s + rng.uniform(*APPLICATION_GAP_S)
     return faults
+
+
+def _fitting_durations_s(victims: Victims, remaining_s: float) -> list[float]:
+    """Return the durations that end within the run; if none does, the rest of the run."""
+    fitting_s = [duration_s for duration_s in victims.durations_s if duration_s <= remaining_s]
+    return fitting_s or [remaining_s]
 
 
 def _node_fault(
