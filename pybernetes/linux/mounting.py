@@ -5,7 +5,9 @@ import errno
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import NamedTuple
+
+from pybernetes.formats import mountinfo
+from pybernetes.formats.mountinfo import Mounted
 
 from . import IS_LINUX
 from .libc import call, checked, libc
@@ -47,19 +49,6 @@ class MS:
     PRIVATE = 1 << 18
     SLAVE = 1 << 19
     SHARED = 1 << 20
-
-
-class Mounted(NamedTuple):
-    """A line of /proc/self/mountinfo."""
-
-    path: str
-    type: str
-    options: str = ""
-    """The options of the file system, not of this mount."""
-    is_shared: bool = True
-    """Whether the mount has shared propagation."""
-    is_slave: bool = False
-    """Whether mounts propagate to this mount from another one."""
 
 
 class _MountAttributes(ctypes.Structure):
@@ -261,30 +250,9 @@ def below(directory: AnyPath) -> list[Mounted]:
     if not IS_LINUX:
         return []
     top = os.path.realpath(directory)
-    encoded_top = os.fsencode(top)
     with open("/proc/self/mountinfo", "rb") as file:
-        # A node has thousands of mounts, so only the lines that may match are parsed. A line with a
-        # backslash may hold the path in escaped form.
-        mounts = [_parse_mountinfo(line) for line in file if encoded_top in line or b"\\" in line]
+        mounts = mountinfo.parse(file.read(), containing=top)
     return [mounted for mounted in mounts if is_below(mounted.path, top)]
-
-
-def _parse_mountinfo(line: bytes) -> Mounted:
-    """Parse one line. Source: proc_pid_mountinfo(5)."""
-    mount_fields, _, file_system_fields = line.partition(b" - ")
-    _id, _parent, _device, _root, path, _mount_options, *optional_fields = mount_fields.split(b" ")
-    file_system_text = os.fsdecode(file_system_fields).rstrip()
-    file_system_type, _source, file_system_options = file_system_text.split(" ")
-    if b"\\" in path:  # separator characters are escaped as octal
-        path = path.decode("unicode_escape").encode("latin-1")
-    tags = {field.partition(b":")[0] for field in optional_fields}
-    return Mounted(
-        path=os.fsdecode(path),
-        type=file_system_type,
-        options=file_system_options,
-        is_shared=b"shared" in tags,
-        is_slave=b"master" in tags,
-    )
 
 
 def mount_of(path: AnyPath) -> Mounted:
@@ -294,7 +262,9 @@ def mount_of(path: AnyPath) -> Mounted:
     """
     real_path = os.path.realpath(path)
     enclosing = [mounted for mounted in reversed(below("/")) if is_below(real_path, mounted.path)]
-    return max(enclosing, key=lambda mounted: len(mounted.path), default=Mounted("/", ""))
+    # In a chroot, the kernel lists no mount for the root directory. Assume that it is shared.
+    unknown = Mounted("/", type="", tags=("shared:0",))
+    return max(enclosing, key=lambda mounted: len(mounted.path), default=unknown)
 
 
 def is_below(path: str, *tops: str) -> bool:

@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 from typing import Any
 
+from pybernetes.linux import mounting
 from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.csi import v1_pb2, v1_pb2_grpc
 
@@ -118,8 +119,7 @@ def _unbind(target: str) -> None:
 
 
 def _mounts() -> set[str]:
-    """Return all mount points, which are the fifth field of mountinfo."""
-    return {line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()}
+    return {mounted.path for mounted in mounting.below("/")}
 
 
 def running(driver: FolderDriver, socket: Path) -> AbstractAsyncContextManager[None]:

@@ -16,6 +16,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.engine.shim.protocol import SERVE
+from pybernetes.linux import mounting
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import open_groups
@@ -126,9 +127,7 @@ def _interfaces(settings: Config) -> Iterator[str]:
 
 
 def _files(settings: Config) -> Iterator[str]:
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
-        if str(settings.data_dir) in line:
-            yield f"mount {line.split()[4]}"
+    yield from (f"mount {mounted.path}" for mounted in mounting.below(settings.data_dir))
     logs = settings.data_dir / "log"
     yield from (f"log link {each}" for each in logs.glob("*/*"))
     for top in settings.data_dir.glob("*/*"):  # in the pod, volume and Docker directories

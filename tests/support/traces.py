@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.linux import mounting
 from pybernetes.linux.pids import read_proc_file
 
 
@@ -19,14 +20,13 @@ def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
     """Return the cluster's remaining interfaces, routes, rules, mounts and processes."""
     routes = [*_ip("route", "show", "table", "all"), *_ip("rule", "show")]
     networks = [f" {cidr.removesuffix('0.0/16')}" for cidr in (spec.pod_cidr, spec.service_cidr)]
-    mounts = Path("/proc/self/mounts").read_text().splitlines()
     directory = str(spec.data_dir)
     pids = [int(each.name) for each in Path("/proc").glob("[0-9]*")]
     return [
         *(interfaces & {name for _, name in socket.if_nameindex()}),
         *(route for route in routes if any(each in f" {route}" for each in networks)),
         *(table for table in _lines("nft", "list", "tables") if spec.bridge in table),
-        *(mount for mount in mounts if directory in mount),
+        *(mounted.path for mounted in mounting.below(directory)),
         *(words for pid in pids if directory in (words := read_proc_file(pid, "cmdline") or "")),
     ]
 

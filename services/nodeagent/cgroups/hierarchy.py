@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
+from pybernetes.formats.mountinfo import Mounted
 from pybernetes.linux.files import read_kernel_file
 from pybernetes.linux.pids import read_proc_file
 from pybernetes.primitives.dataclass import dataclass
@@ -291,20 +292,16 @@ class V1:
         return {mount.path: mount for mount in self._mounts.values()}.values()
 
 
-def find(mountinfo: str) -> Hierarchy:
-    """Find the cgroup hierarchy in the text of /proc/self/mountinfo. Raises Unavailable."""
+def find(host_mounts: Iterable[Mounted]) -> Hierarchy:
+    """Find the cgroup hierarchy among the host's mounts. Raises Unavailable."""
     v1_mounts: dict[str, Mount] = {}
     v2_mount: Mount | None = None
-    for line in mountinfo.splitlines():
-        # ID PARENT DEVICE ROOT PATH ... - TYPE SOURCE OPTIONS
-        mount_fields, _, fs_fields = line.partition(" - ")
-        root, path = mount_fields.split()[3:5]
-        fs_type, _, options = fs_fields.split()[:3]
-        if fs_type == "cgroup2":
-            v2_mount = v2_mount or Mount(Path(path), root)
-        elif fs_type == "cgroup":
-            names = (option for option in options.split(",") if option not in ("rw", "ro"))
-            v1_mounts |= {name: Mount(Path(path), root) for name in names}
+    for mounted in host_mounts:
+        if mounted.type == "cgroup2":
+            v2_mount = v2_mount or Mount(Path(mounted.path), mounted.root)
+        elif mounted.type == "cgroup":
+            names = (name for name in mounted.options.split(",") if name not in ("rw", "ro"))
+            v1_mounts |= {name: Mount(Path(mounted.path), mounted.root) for name in names}
     if "memory" in v1_mounts or "cpu" in v1_mounts:
         if v2_mount:
             # The host mounts both versions. No limits are set in the v2 hierarchy, but its cgroups

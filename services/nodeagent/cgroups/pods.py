@@ -16,13 +16,13 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 from pybernetes.contracts import node_size
 from pybernetes.engine.host.privileges import is_host_root
+from pybernetes.linux import mounting
 from pybernetes.linux.machine import meminfo
 from pybernetes.logs import get_logger
 from pybernetes.machinery import host_restrictions
@@ -55,7 +55,6 @@ from . import delegation, leftovers
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable
 from .hierarchy import find as find_hierarchy
 
-MOUNTINFO: Final = Path("/proc/self/mountinfo")
 KIB: Final = 1024
 SYNC_INTERVAL_S: Final = 2.0
 QOS_PARENTS: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
@@ -387,7 +386,7 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
         return PodGroups(size=size)
     try:
         hierarchy = (
-            _delegated_hierarchy() if config.is_rootless else find_hierarchy(MOUNTINFO.read_text())
+            _delegated_hierarchy() if config.is_rootless else find_hierarchy(mounting.below("/"))
         )
         lock_fd = leftovers.create_locked_root(hierarchy, root)
         leftovers.remove_stale_roots(hierarchy)

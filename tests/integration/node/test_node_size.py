@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.linux import mounting
 from pybernetes.machinery import quantity
 from pybernetes.operations import activity
 from pybernetes.pytest import Clusters, Pyb
@@ -79,7 +80,7 @@ def start(cluster: LocalCluster, manifest: dict[str, Any]) -> None:
 
 def limits_of(cluster: LocalCluster, name: str) -> tuple[int, int]:
     """Return the lowest CPU quota (in millicores) and memory limit (in MiB) over a container."""
-    hierarchy = find(Path("/proc/self/mountinfo").read_text())
+    hierarchy = find(mounting.below("/"))
     uid = cluster.kubectl_json("get", "pod", name)["metadata"]["uid"]
     is_v1 = isinstance(hierarchy, V1)
 

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.cgroups import leftovers
 from pybernetes.services.nodeagent.cgroups.hierarchy import find
 from tests.support import forked
@@ -305,12 +306,12 @@ def _cgroups(root: str) -> Iterator[dict[str, str]]:
 
     It is named and locked like a node agent's, so the next agent or lab removes it after a crash.
     """
-    mountinfo = Path("/proc/self/mountinfo").read_text()
-    hierarchy = find(mountinfo)
+    mounts = mounting.below("/")
+    hierarchy = find(mounts)
     lock_fd = leftovers.create_locked_root(hierarchy, root)
     try:
         leftovers.remove_stale_roots(hierarchy)
-        points = [line.split()[4] for line in mountinfo.splitlines() if " - cgroup" in line]
+        points = [mounted.path for mounted in mounts if mounted.type.startswith("cgroup")]
         yield {point: point + root for point in points if os.path.isdir(point + root)}
     finally:
         hierarchy.remove(root)

@@ -21,8 +21,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pybernetes.formats.mountinfo import Mounted
 from pybernetes.linux import mounting
-from pybernetes.linux.mounting import MS, Mounted, copy_mount
+from pybernetes.linux.mounting import MS, copy_mount
 
 from ...spec import Spec
 from . import host_secrets, mount_points, overlays

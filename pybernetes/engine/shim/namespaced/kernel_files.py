@@ -6,7 +6,8 @@
 import os
 from collections.abc import Sequence
 
-from pybernetes.linux.mounting import MS, Mounted, change, copy_mount, mount, put_mount
+from pybernetes.formats.mountinfo import Mounted
+from pybernetes.linux.mounting import MS, change, copy_mount, mount, put_mount
 
 from ...kernel_paths import MASKED_PATHS, READ_ONLY_PATHS
 from ...spec import Spec

@@ -9,7 +9,9 @@ show the host's user, mounts and hostname, so it serves these when a program ope
 
 import os
 import re
-from typing import NamedTuple, Self
+
+from pybernetes.formats import mountinfo
+from pybernetes.formats.mountinfo import Mounted
 
 from .credentials import Credentials
 from .root import SHARED_WITH_HOST, Root
@@ -19,33 +21,6 @@ EMULATED_FILE = re.compile(
     rb"/proc/(?:\d+/task/)?(?P<tid>\d+)/(?P<name>status|mountinfo|mounts|loginuid)"
 )
 """Matches paths such as /proc/12/status and /proc/12/task/13/mounts."""
-
-
-class _MountLine(NamedTuple):
-    """A line of mountinfo. Its paths are escaped."""
-
-    mount_id: bytes
-    parent_id: bytes
-    device: bytes
-    path_in_file_system: bytes
-    mount_point: bytes
-    options: bytes
-    """The mount's options, and any optional fields after them."""
-    file_system: bytes
-    """The type, the source and the options of the file system."""
-
-    @classmethod
-    def parse(cls, line: bytes) -> Self:
-        mount_fields, _, file_system = line.partition(b" - ")
-        return cls._make([*mount_fields.split(maxsplit=5), file_system])
-
-    def format_for_mountinfo(self) -> bytes:
-        return b"%s %s %s %s %s %s - %s\n" % self
-
-    def format_for_mounts(self) -> bytes:
-        file_system_type, source, *_ = self.file_system.split(b" ")
-        options = self.options.partition(b" ")[0]
-        return b"%s %s %s %s 0 0\n" % (source, self.mount_point, file_system_type, options)
 
 
 def emulated_content(root: Root, reader: Thread, path: bytes) -> bytes:
@@ -66,8 +41,8 @@ def emulated_content(root: Root, reader: Thread, path: bytes) -> bytes:
         return _read_real_file(described_thread, "loginuid")
     mounts = _container_mounts(root, _read_real_file(described_thread, "mountinfo"))
     if match["name"] == b"mounts":
-        return b"".join(mount.format_for_mounts() for mount in mounts)
-    return b"".join(mount.format_for_mountinfo() for mount in mounts)
+        return b"".join(mountinfo.format_fstab_line(mount) for mount in mounts)
+    return b"".join(mountinfo.format_line(mount) for mount in mounts)
 
 
 def _read_real_file(thread: Thread, name: str) -> bytes:
@@ -88,45 +63,39 @@ def _with_credentials(real_status: bytes, credentials: Credentials) -> bytes:
         b"CapAmb": b"%016x" % credentials.ambient,
     }
     lines = []
-    for line in real_status.splitlines():
+    for line in real_status.removesuffix(b"\n").split(b"\n"):  # a name may contain "\r"
         key, separator, real_value = line.partition(b":\t")
         lines.append(key + separator + emulated_values.get(key, real_value) + b"\n")
     return b"".join(lines)
 
 
-def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
+def _container_mounts(root: Root, real_mountinfo: bytes) -> list[Mounted]:
     """Return the host's mounts that the container sees, and a bind mount for each of its own.
 
     The container's own mounts are emulated, so the kernel does not list them. The line for each is
     derived from the host's mount that contains its source. Paths are compared without a trailing
     slash, so the root directory is b"".
     """
-    host_mounts = [_MountLine.parse(line) for line in real_mountinfo.splitlines()]
-    host_mounts_by_path = {mount.mount_point.rstrip(b"/"): mount for mount in host_mounts}
-    # Keep the host's mounts that have the same path in the container, such as /proc.
-    container_mounts = [
-        mount
-        for mount in host_mounts
-        if root.on_host(mount.mount_point.rstrip(b"/")) == mount.mount_point
-    ]
-    first_free_id = max(int(mount.mount_id) for mount in host_mounts) + 1
+    host_mounts = mountinfo.parse(real_mountinfo)
+    host_mounts_by_path = {os.fsencode(mount.path).rstrip(b"/"): mount for mount in host_mounts}
+    container_mounts = [mount for mount in host_mounts if _has_same_path_inside(root, mount)]
+    first_free_id = max(mount.id for mount in host_mounts) + 1
     for mount_id, (target, source) in enumerate(root.mounts.items(), first_free_id):
         if target in SHARED_WITH_HOST or target == source:
             continue
-        escaped_source = _escape(source)
         # Walk up from the source to the nearest mount point of the host.
-        host_mount_point = escaped_source
+        host_mount_point = source
         while host_mount_point and host_mount_point not in host_mounts_by_path:
             host_mount_point = host_mount_point.rpartition(b"/")[0]
         # In a chroot, the host lists no mount for its root directory.
         host_mount = host_mounts_by_path.get(host_mount_point, host_mounts[0])
-        path_in_mount = escaped_source[len(host_mount_point) + 1 :]
-        path_in_file_system = os.path.join(host_mount.path_in_file_system, path_in_mount)
+        path_in_mount = os.fsdecode(source[len(host_mount_point) + 1 :])
         bind_mount = host_mount._replace(
-            mount_id=b"%d" % mount_id,
-            path_in_file_system=os.path.normpath(path_in_file_system),
-            mount_point=_escape(target) or b"/",
-            options=b"ro" if root.is_read_only(target) else b"rw",
+            id=mount_id,
+            root=os.path.normpath(os.path.join(host_mount.root, path_in_mount)),
+            path=os.fsdecode(target) or "/",
+            mount_options="ro" if root.is_read_only(target) else "rw",
+            tags=(),
         )
         if target:
             container_mounts.append(bind_mount)
@@ -135,6 +104,7 @@ def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
     return container_mounts
 
 
-def _escape(path: bytes) -> bytes:
-    """Write white space and backslashes in octal, as the kernel does."""
-    return re.sub(rb"[\s\\]", lambda match: b"\\%03o" % ord(match[0]), path)
+def _has_same_path_inside(root: Root, mount: Mounted) -> bool:
+    """Return whether the container sees a mount of the host where the host does, such as /proc."""
+    mount_point = os.fsencode(mount.path)
+    return root.on_host(mount_point.rstrip(b"/")) == mount_point

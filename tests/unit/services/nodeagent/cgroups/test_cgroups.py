@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod, PodStatus
+from pybernetes.formats import mountinfo
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, V2, Mount, Unavailable, find
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.resources.files import (
@@ -152,12 +153,12 @@ def test_usage_parses_the_same_from_cgroup_v1_and_v2() -> None:
 
 
 def test_cgroup_version_is_detected_from_mountinfo() -> None:
-    v2 = "30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw"
-    v1 = "33 32 0:29 /in /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct"
-    assert isinstance(find(v2), V2)
-    assert isinstance(find(f"{v2}\n{v1}"), V1)
+    v2 = b"30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw\n"
+    v1 = b"33 32 0:29 /in /sys/fs/cgroup/cpu,cpuacct rw - cgroup  rw,cpu,cpuacct\n"
+    assert isinstance(find(mountinfo.parse(v2)), V2)
+    assert isinstance(find(mountinfo.parse(v2 + v1)), V1)
     with pytest.raises(Unavailable):
-        find("22 1 8:1 / / rw - ext4 /dev/sda1 rw")
+        find(mountinfo.parse(b"22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"))
 
 
 def test_v2_enables_and_configures_only_available_controllers(tmp_path: Path) -> None:
