@@ -22,11 +22,15 @@ UNRESPONSIVE_CHECKS = 3
 HUNG_IDLE_CHECKS = 5
 """After this many checks without a heartbeat or activity, a process counts as hung."""
 HUNG_BUSY_CHECKS = 120
-"""The limit for a process that uses the CPU or the disk, as when it loads gigabytes."""
+"""The limit for a process that uses the CPU, as when it loads gigabytes.
+
+Waiting for the disk has no limit: a restarted process would only wait for it again.
+"""
 
 # Thread states, as in /proc/PID/stat.
 _STOPPED_BY_DEBUGGER = "t"
-_BUSY_STATES = frozenset({"R", "D"})  # running, or waiting for the disk
+_RUNNING = "R"
+_WAITING_FOR_DISK = "D"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -43,6 +47,8 @@ class Supervised:
     """Liveness checks since the last heartbeat."""
     idle_checks: int = 0
     """Consecutive liveness checks that found the process idle and without a heartbeat."""
+    busy_checks: int = 0
+    """Liveness checks since the last heartbeat that did not find it just waiting for the disk."""
     is_paused: bool = False
     """Whether a user or a debugger has paused the process on purpose."""
 
@@ -54,20 +60,26 @@ class Supervised:
     @property
     def is_hung(self) -> bool:
         """Whether the process must be killed and restarted."""
-        return self.idle_checks >= HUNG_IDLE_CHECKS or self.silent_checks >= HUNG_BUSY_CHECKS
+        return self.idle_checks >= HUNG_IDLE_CHECKS or self.busy_checks >= HUNG_BUSY_CHECKS
 
     def heartbeat(self) -> None:
         """Record a heartbeat from the process's event loop."""
         self.silent_checks = 0
         self.idle_checks = 0
+        self.busy_checks = 0
         self.is_paused = False
 
     def check(self, thread_states: set[str], *, is_held: bool = False) -> None:
         """Count one liveness check. `is_held` says that a user has stopped the process."""
         self.is_paused = is_held or _STOPPED_BY_DEBUGGER in thread_states
         self.silent_checks = 0 if self.is_paused else self.silent_checks + 1
+        activity = thread_states & {_RUNNING, _WAITING_FOR_DISK}
+        if self.is_paused:
+            self.busy_checks = 0
+        elif activity != {_WAITING_FOR_DISK}:
+            self.busy_checks += 1
         # One silent check is normal: it is the first after each heartbeat.
-        is_idle = self.silent_checks > 1 and not thread_states & _BUSY_STATES
+        is_idle = self.silent_checks > 1 and not activity
         self.idle_checks = self.idle_checks + 1 if is_idle else 0
 
     def back_off(self, now_s: float, *, was_killed: bool) -> None:

@@ -97,6 +97,13 @@ def test_the_hang_timeout_is_short_if_idle_and_long_if_busy() -> None:
     assert checks_until_hung(sends_heartbeats=True) is None
 
 
+def test_a_process_that_waits_for_the_disk_is_not_hung_then_or_afterwards() -> None:
+    child = cluster().children["store-1"]
+    for states in [{"D", "S"}] * 2 * HUNG_BUSY_CHECKS + [{"R"}, {"S"}]:
+        child.check(states)
+        assert not child.is_hung
+
+
 def test_a_ready_process_without_heartbeats_is_shown_as_unresponsive() -> None:
     child = cluster().children["proxy"]
     child.state = "ready"
