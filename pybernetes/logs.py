@@ -1,7 +1,8 @@
 """Structured logs in logfmt: each line has the name of an event and its fields.
 
 This is independent of structlog's global configuration, which belongs to the importing application.
-The output is a context variable, since several services may share one process.
+The output is a context variable, since several services may share one process. A service's
+output is a queue (`component/log_queue.py`), so logging never blocks its event loop.
 """
 
 import logging

@@ -31,6 +31,7 @@ from typing import Any
 
 from pybernetes import logs
 from pybernetes.component import config as configuration
+from pybernetes.component import log_queue
 from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
 from pybernetes.component.run import RestartRequested, Service, serve
 from pybernetes.linux import activation
@@ -237,7 +238,7 @@ class _Service:
 
         `config_class` and `start` are the `Config` class and the `start` function of its module.
         """
-        with self.log.open("a") as log:
+        with log_queue.appending_to(self.log) as log:
             write_to(log)
             try:
                 await self._serve(config_class, start)
@@ -360,7 +361,7 @@ async def _remove_pods(node: _Service) -> None:
     from pybernetes.services.nodeagent.config import Config
     from pybernetes.services.nodeagent.node.runtimes import cleanup
 
-    with node.log.open("a") as log:
+    with log_queue.appending_to(node.log) as log:
 
         async def remove() -> None:
             write_to(log)

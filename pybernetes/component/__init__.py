@@ -1,6 +1,7 @@
 """What the processes of all services share: flags, lifecycle, TLS, gRPC, metrics, clock and IDs.
 
-`run.py` starts and stops a service, and `config.py` reads its flags.
+`run.py` starts and stops a service, and `config.py` reads its flags. `log_queue.py` keeps its log
+from blocking it.
 
 A test can move a cluster's time forward with `pyb.clock`. For that, a context variable gives each
 in-process cluster its own clock (`clock.py`, `timers.py`). Objects' timestamps and delays follow

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 from pybernetes.primitives.cached import cached_property
 
+from . import log_queue
+
 if TYPE_CHECKING:
     from prometheus_client import ProcessCollector
     from prometheus_client.core import Metric
@@ -160,7 +162,13 @@ class Metrics:
 
     def text(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
-        return exposition(self._process_collector.collect()) + exposition(self._collect())
+        dropped_lines = counter(
+            "pybernetes_log_lines_dropped_total",
+            "Log lines that were dropped because the output was stalled or closed.",
+            log_queue.dropped_lines,
+        )
+        of_process = [*self._process_collector.collect(), dropped_lines]
+        return exposition(of_process) + exposition(self._collect())
 
     @cached_property
     def _process_collector(self) -> "ProcessCollector":

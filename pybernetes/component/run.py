@@ -20,7 +20,7 @@ from pybernetes.tasks import TaskGroup, leaves, until_tick_s
 from pybernetes.transport.event_loop import EventLoop
 
 from . import config as configuration
-from . import crashes
+from . import crashes, log_queue
 
 C = TypeVar("C")
 
@@ -105,6 +105,14 @@ def run(
 
 def run_with(program: str, settings: C, start: Start[C]) -> int:
     """Like `run`, with settings that are already parsed."""
+    with log_queue.standard_streams():
+        code = _run_to_end(program, settings, start)
+        if code != 0:  # the supervisor takes the reason for the exit from the log's last line
+            log_queue.drain(sys.stderr, log_queue.CRASH_WAIT_S)
+    return code
+
+
+def _run_to_end(program: str, settings: C, start: Start[C]) -> int:
     own_process.configure_grpcio_for_service()
     raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)

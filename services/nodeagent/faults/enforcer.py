@@ -21,6 +21,7 @@ import asyncio
 import os
 import signal
 import socket
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -29,7 +30,7 @@ from typing import NoReturn
 from pybernetes import own_process
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.gate import Gate
-from pybernetes.component import fault_directory, fault_enforcer
+from pybernetes.component import fault_directory, fault_enforcer, log_queue
 from pybernetes.component.run import RestartRequested
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Kind, NodeFaults
 from pybernetes.linux import rootless_network
@@ -178,5 +179,6 @@ def _kill_self(reason: str) -> NoReturn:
     log.info("exiting", why=reason)
     if not own_process.is_claimed:
         raise RestartRequested(reason)
+    log_queue.drain(sys.stderr, log_queue.STOP_WAIT_S)
     os.kill(os.getpid(), signal.SIGKILL)
     raise AssertionError("SIGKILL was ignored")
