@@ -66,7 +66,7 @@ MYPY_WORKERS ?= auto
 # What `make coverage` runs; `tests` is all of `make test`, and the core.
 TESTS ?= tests/unit tests/property tests/simulation tests/conformance
 
-.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
+.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos interruptions robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -191,6 +191,10 @@ chaos: RUNTIME = process
 chaos: setup  ## break the services and nodes of a new cluster under load, and reboot it (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio ROOTLESS_NETWORK=isolated), or its machines, as root (MACHINES=3 STORE=ours|etcd)
 	$(BIN)/python -m tests.support$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
 		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE),$(ROOTLESS_NETWORK:%=--rootless-network %))
+
+interruptions: export PATH := $(CURDIR)/.clients/bin:$(PATH)
+interruptions: clients  ## kill commands and processes at random instants, delete files, and check that nothing stays; needs root (SEEDS=1-10)
+	$(BIN)/python -m tests.support.interrupted_clusters $(SEEDS)
 
 robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd TRANSPORT=h2|grpcio)
 	$(WITH_TRANSPORT) $(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)

@@ -217,8 +217,8 @@ def _server() -> socket.socket:
     return ours
 
 
-def _serve() -> None:
-    """Fork a program for each request, until stdin closes."""
+def preload() -> None:
+    """Import what the commands and services need, in a process that will fork them."""
     own_process.claim()
     gc.disable()
     import_module("pybernetes.cluster.preload").load(programs.MODULES)
@@ -227,6 +227,11 @@ def _serve() -> None:
         import_module(name)
     gc.freeze()
     gc.enable()
+
+
+def _serve() -> None:
+    """Fork a program for each request, until stdin closes."""
+    preload()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the monitor processes automatically
     requests = socket.socket(fileno=sys.stdin.fileno())
     while True:
