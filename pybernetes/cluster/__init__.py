@@ -25,6 +25,7 @@ How it runs:
     autoscaler, added_nodes           add and remove nodes on demand
     fault_record, fault_requests      the node faults, and the services that enforce them
     cleanup                           stops the pods, and undoes the changes to the host
+    remains, titles                   find and remove what is left, without any file
     in_process                        runs all services in one event loop instead, for tests
 
 What the host allows:

@@ -226,11 +226,16 @@ def are_taken(spec: ClusterSpec) -> bool:
     return False
 
 
+def reservation_address(cidr: str) -> str:
+    """Return the abstract socket that reserves a CIDR."""
+    return f"\0pybernetes-network-{cidr}"
+
+
 def reserve(name: str, cidr: str) -> socket.socket:
     """Reserve the CIDR of a ClusterSpec field until the socket is closed. Raises ClusterError."""
     reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
-        reservation.bind(f"\0pybernetes-network-{cidr}")
+        reservation.bind(reservation_address(cidr))
     except OSError as error:
         reservation.close()
         raise ClusterError(

@@ -14,7 +14,7 @@ from typing import Any
 
 from pybernetes.linux.process_title import set_process_title
 
-from . import forks
+from . import forks, titles
 from .log_file import LogFile, last_line
 
 MODULES = {
@@ -51,15 +51,18 @@ def run(
     """
     detach(directory, log)
     argv = [program, *flags]
-    return forks.run_as(" ".join(argv), partial(_main, name, argv, log, prepare))
+    title = titles.of(program, directory, flags)
+    return forks.run_as(title, partial(_main, name, title, argv, log, prepare))
 
 
-def _main(name: str, argv: list[str], log: Path, prepare: Callable[[], None] | None) -> int:
+def _main(
+    name: str, title: str, argv: list[str], log: Path, prepare: Callable[[], None] | None
+) -> int:
     write_to(log)  # again, because on macOS this is a new interpreter
     if prepare is not None:
         prepare()
     sys.argv = argv
-    set_process_title(name, " ".join(argv))
+    set_process_title(name, title)
     code: int = load(argv[0]).main()
     return code
 

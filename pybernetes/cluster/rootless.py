@@ -20,7 +20,7 @@ from pybernetes.linux.process_title import set_process_title
 from pybernetes.linux.removal import remove_tree
 from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork
 
-from . import forks, networks, programs, run_dir
+from . import forks, networks, programs, run_dir, titles
 from .plan import NETWORK, Process
 from .spec import ClusterSpec
 
@@ -74,7 +74,8 @@ def _run_holder(spec: ClusterSpec, close_inherited: Callable[[], None], reply_pi
     run_dir.write_pid(spec.run, NETWORK, os.getpid())
     close_inherited()
     programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
-    set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
+    host_network = os.readlink("/proc/self/ns/net")
+    set_process_title(NETWORK, titles.of(titles.HOLDER, spec.data_dir, [host_network]))
     _, _, prefix_length = spec.pod_cidr.partition("/")
     gateway = IPv4Interface(f"{spec.gateway_ip}/{prefix_length}")
     try:

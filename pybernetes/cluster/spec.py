@@ -209,7 +209,7 @@ class ClusterSpec(ClusterSettings):
     @property
     def bridge(self) -> str:
         """Name of the pod network's bridge; at most 15 characters, the kernel's limit."""
-        digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
+        digest = hashlib.sha256(str(self.data_dir).encode(errors="surrogateescape")).hexdigest()
         return f"pyb{digest[:8]}"
 
     @property
@@ -222,7 +222,7 @@ class ClusterSpec(ClusterSettings):
 
         Inside a user namespace, `os.getuid()` does not return that UID.
         """
-        digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
+        digest = hashlib.sha256(str(self.data_dir).encode(errors="surrogateescape")).hexdigest()
         return f"\0pybernetes-{uid}-{digest[:16]}"
 
     @property

@@ -116,15 +116,15 @@ def exit_descriptor(pid: int) -> int:
     The caller closes it. A child is not reaped.
     """
     try:
-        return _pidfd_open(pid)
+        return pidfd_open(pid)
     except OSError as error:
         if error.errno not in (errno.ENOSYS, errno.EPERM):  # gVisor, or a seccomp filter
             raise
     return _watch_in_thread(pid)
 
 
-def _pidfd_open(pid: int) -> int:
-    """Call pidfd_open(2), also in Pythons that lack `os.pidfd_open`, such as uv's and conda's."""
+def pidfd_open(pid: int) -> int:
+    """Return a pidfd, also in Pythons that lack `os.pidfd_open`, such as uv's and conda's."""
     if sys.platform != "linux":
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     if hasattr(os, "pidfd_open"):

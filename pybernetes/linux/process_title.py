@@ -35,7 +35,7 @@ def set_process_title(name: str, command: str) -> None:
     start, args_end, env_end = memory
     # The title and its final zero byte must fit before `env_end`. A short title is padded with
     # zeros, to erase the rest of the old arguments.
-    text = command.encode()[: env_end - start - 1]
+    text = os.fsencode(command)[: env_end - start - 1]
     size = max(len(text) + 1, args_end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
 

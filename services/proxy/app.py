@@ -68,7 +68,7 @@ from .firewall.client_addresses import ClientAddresses
 from .firewall.pod_network import Firewall
 from .lifecycle import Lifecycle
 from .metrics import ProxyMetrics
-from .network import anyip, routing_rules
+from .network import anyip, claims, routing_rules
 from .network.machines import Machines
 from .network.port_rules import PortRules
 from .network.service_networks import ServiceNetworks
@@ -111,6 +111,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Start the proxy. The Services of its saved routing table are served before anything else."""
     config = with_kubeconfig(config, resources.enter_context(ExitStack()))
     config, rootless = with_rootless_network(config)
+    claims.add(config)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
     progress = Progress()

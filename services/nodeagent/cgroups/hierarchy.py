@@ -396,6 +396,8 @@ def _deepest_first(path: Path) -> Iterator[Path]:
 
 def _kill_processes(path: Path) -> None:
     for pid in _read_or_empty(path / PROCS_FILE).split():
+        if pid == "0":  # a process of another PID namespace; `kill` would hit our own group
+            continue
         try:
             os.kill(int(pid), signal.SIGKILL)
         except ProcessLookupError:

@@ -4,20 +4,19 @@ An agent locks its root cgroup's directory, and the kernel releases the lock how
 exits. Containers outlive their agent, so a root with running processes is kept.
 """
 
+import errno
 import os
-import re
+import time
 from contextlib import suppress
-from typing import Final
 
 from pybernetes.engine.host.directory_locks import EXCLUSIVE, SHARED, lock
+from pybernetes.linux import mounting
 from pybernetes.logs import get_logger
 
 from ..core.resources.groups import PODS, Values
-from .hierarchy import Hierarchy
-
-ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")
-"""Matches the default name of an agent's root cgroup: `pybernetes-NODE-HASH`."""
-
+from .hierarchy import KILL_TIMEOUT_S, POLL_INTERVAL_S, Hierarchy
+from .hierarchy import find as find_hierarchy
+from .names import ROOT
 
 log = get_logger("cgroups")
 
@@ -41,6 +40,22 @@ def create_locked_root(hierarchy: Hierarchy, root: str) -> int:
         os.close(lock_fd)
         raise
     return lock_fd
+
+
+def remove_root(root: str) -> None:
+    """Remove the root cgroup of a killed agent, and kill its processes. Raises OSError."""
+    hierarchy = find_hierarchy(mounting.below("/"))
+    directory = hierarchy.directory(root)
+    deadline_s = time.monotonic() + KILL_TIMEOUT_S
+    while (lock_fd := lock(directory, EXCLUSIVE)) is None and directory.exists():
+        if time.monotonic() > deadline_s:
+            raise OSError(errno.EBUSY, "a running node agent uses it")
+        time.sleep(POLL_INTERVAL_S)  # the agent is still exiting, or another one removes the root
+    try:
+        hierarchy.remove(root)
+    finally:
+        if lock_fd is not None:
+            os.close(lock_fd)
 
 
 def remove_stale_roots(hierarchy: Hierarchy) -> None:

@@ -11,7 +11,6 @@ write to a cgroup. In them, a limit of 0 means unlimited, and None leaves the se
 
 import asyncio
 import errno
-import hashlib
 import os
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
@@ -51,7 +50,7 @@ from ..core.resources.groups import (
     shares_of,
 )
 from ..core.resources.psi import Stalls
-from . import delegation, leftovers
+from . import delegation, leftovers, names
 from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable
 from .hierarchy import find as find_hierarchy
 
@@ -374,7 +373,7 @@ class PodGroups:
 
 def open_groups(config: Config, settings: Settings) -> PodGroups:
     """Set up this node's cgroups. If they are unavailable, `disabled_reason` says why."""
-    root = settings.cgroup_root.rstrip("/") or _default_root(config)
+    root = settings.cgroup_root.rstrip("/") or names.root_of(config.node_name, config.data_dir)
     hierarchy = None
     disabled_reason = ""
     lock_fd = None
@@ -409,9 +408,3 @@ def _delegated_hierarchy() -> Hierarchy:
         return V2(Mount(delegation.MOUNT / scope.lstrip("/"), scope))
     restriction = delegation.restriction(is_privileged=is_host_root())
     raise Unavailable(restriction or host_restrictions.NO_SCOPE)
-
-
-def _default_root(config: Config) -> str:
-    """Return a root cgroup name that is unique among the nodes of this host."""
-    digest = hashlib.sha256(str(config.data_dir.absolute()).encode()).hexdigest()[:10]
-    return f"/pybernetes-{config.node_name}-{digest}"

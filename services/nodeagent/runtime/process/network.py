@@ -13,7 +13,9 @@ calls it in a thread.
 
 import errno
 import hashlib
+import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
@@ -21,7 +23,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import NamedTuple
 
-from pybernetes.linux import mounting, namespaces
+from pybernetes.linux import mounting, namespaces, netlink
 from pybernetes.linux.netlink import RT_SCOPE_HOST, Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 from pybernetes.uninterrupted import in_own_thread
@@ -29,6 +31,7 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 
+INTERFACE_PREFIX = "pyb"
 # Both prefixes are locally administered.
 BRIDGE_MAC_PREFIX = b"\x02"
 POD_MAC_PREFIX = b"\x0a\x58"
@@ -118,8 +121,21 @@ def remove_bridge(name: str, node_address: IPv4Interface) -> None:
                 Path(f"/proc/sys/net/ipv4/conf/{name}/promote_secondaries").write_text("1")
             links.remove_address(index, node_address)
         if not links.addresses(index):
+            _remove_forwarding(name)  # first, because only the bridge shows that it may exist
             _remove_link(links, name)
-            _remove_forwarding(name)
+
+
+def remove_bridge_and_ports(name: str) -> None:
+    """Remove a bridge whatever addresses it has, with the links of its pods and nodes."""
+    with Netlink() as links:
+        index = links.index(name)
+        if index is None:
+            return
+        for port in _ports_of(links, index):
+            if port.startswith(INTERFACE_PREFIX):  # otherwise, the user has attached it
+                _remove_link(links, port)
+        _remove_forwarding(name)
+        _remove_link(links, name)
 
 
 def create_namespace(attachment: Attachment) -> None:
@@ -172,7 +188,7 @@ def is_joined(interface: str) -> bool:
 
 def interface_of(uid: str) -> str:
     """Return the name of a pod's interface on the bridge; at most 15 characters."""
-    return "pyb" + hashlib.sha256(uid.encode()).hexdigest()[:11]
+    return INTERFACE_PREFIX + hashlib.sha256(uid.encode()).hexdigest()[:11]
 
 
 def remove_namespace(path: Path, interface: str) -> None:
@@ -282,6 +298,16 @@ def _index_of(links: Netlink, name: str) -> int:
     if index is None:
         raise OSError(errno.ENODEV, f"interface {name} is gone")
     return index
+
+
+def _ports_of(links: Netlink, bridge_index: int) -> list[str]:
+    """Return the names of the links on a bridge."""
+    names = []
+    for message in links.dump(netlink.RTM_GETLINK, socket.AF_BRIDGE):
+        attributes = netlink.attributes_in(message[netlink.IFINFOMSG.size :])
+        if netlink.number_in(attributes, netlink.IFLA_MASTER) == bridge_index:
+            names.append(os.fsdecode(attributes[netlink.IFLA_IFNAME].rstrip(b"\0")))
+    return names
 
 
 def _remove_link(links: Netlink, name: str) -> None:

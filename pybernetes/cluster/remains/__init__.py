@@ -1,0 +1,79 @@
+"""Finds and removes what a cluster has on the host, given only the path of its data directory.
+
+The directory may be gone, and any process may have been killed. So nothing here reads a file of the
+cluster. Each *remain* carries a mark of its owner instead (ADR 0051):
+
+    processes    a title or a command line that has the path; or an ancestor with one
+    mounts       a place among the directories that node agents make for pods
+    network      a bridge that is named after the path, and claims on address ranges
+    cgroups      a name that derives from the path
+
+A *twin* is another cluster with the same path, in other namespaces or of another user. What a twin
+may be using stays.
+
+Finding imports nothing slow. Removing calls the code of the service that owns the resource.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from pybernetes.linux import IS_LINUX
+
+from ..errors import ClusterError
+from . import processes
+from .remain import Remain
+
+
+def exist(data_dir: Path) -> bool:
+    """Return whether a cluster has anything on the host."""
+    found = processes.find(data_dir)
+    return bool(found.own) or any(_resources(data_dir, found))
+
+
+def find(data_dir: Path) -> list[str]:
+    """Describe each thing that a cluster has on the host, such as `process 123 (node-1)`."""
+    found = processes.find(data_dir)
+    descriptions = [processes.describe(process) for process in found.own]
+    return descriptions + [remain.description for remain in _resources(data_dir, found)]
+
+
+def remove(data_dir: Path, *, keeps_containers: bool = False) -> None:
+    """Kill, unmount and delete all of that. Raises ClusterError with what is left.
+
+    The calling process and its ancestors are spared, and no file is deleted. This may be
+    interrupted and repeated. With `keeps_containers`, a container engine keeps its stopped
+    containers.
+    """
+    found = processes.kill_all(data_dir)
+    failures = [f"{processes.describe(process)}: it cannot be killed" for process in found.own]
+    for remain in _resources(data_dir, found):
+        try:
+            remain.remove()
+        except OSError as error:
+            failures.append(f"{remain.description}: {error}")
+    if failures:
+        raise ClusterError("\n  ".join((f"cannot remove all remains of {data_dir}:", *failures)))
+
+
+def service_pids(data_dir: Path) -> set[int]:
+    """Return the pids of a cluster's supervisor, services and holder, but not of shims or pods.
+
+    A fork of one of them counts too. The calling process and its ancestors do not.
+    """
+    return {process.pid for process in processes.find(data_dir).own if process.is_service}
+
+
+def data_directories() -> set[Path]:
+    """Return the data directories for which this user has processes."""
+    return processes.data_directories()
+
+
+def _resources(data_dir: Path, found: processes.Found) -> Iterator[Remain]:
+    """Yield all remains but the processes, in the order for their removal."""
+    if not IS_LINUX:
+        return
+    from . import cgroups, mounts, network
+
+    yield from cgroups.find(data_dir, has_twin=bool(found.twins))
+    yield from mounts.find(data_dir)
+    yield from network.find(data_dir, is_supervised=found.is_supervised)

@@ -1,0 +1,49 @@
+"""The titles of a cluster's processes, by which they are found without pid files. Pure.
+
+    pybernetes supervise --data-dir DIRECTORY
+    pybernetes-PROGRAM "DIRECTORY" ARGUMENT...
+
+The quotes are JSON's. They tell where the path ends, even if it has spaces or the title is cut off.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from .run_dir import SUPERVISE
+
+SUPERVISOR: Final = "pybernetes"
+"""The program of a supervisor."""
+HOLDER: Final = "pybernetes-network"
+"""The program of a rootless cluster's holder. Its argument is the host's network namespace."""
+_TITLE: Final = re.compile(r'(pybernetes-[a-z-]+) ("/(?:[^"\\]|\\.)*") ?(.*)', re.DOTALL)
+
+
+class Title(NamedTuple):
+    """What a title says."""
+
+    program: str
+    data_dir: Path
+    arguments: str = ""
+
+
+def of(program: str, data_dir: Path, arguments: Iterable[str] = ()) -> str:
+    """Return the title of any process of a cluster but its supervisor."""
+    quoted_dir = json.dumps(str(data_dir), ensure_ascii=False)
+    return " ".join((program, quoted_dir, *arguments))
+
+
+def parse(text: str) -> Title | None:
+    """Return what a title says; None if it is not one of ours."""
+    if text.startswith(f"{SUPERVISE}/"):
+        return Title(SUPERVISOR, Path(text.removeprefix(SUPERVISE)))
+    match = _TITLE.fullmatch(text)
+    if match is None:
+        return None
+    program, quoted_dir, arguments = match.groups()
+    try:
+        return Title(program, Path(json.loads(quoted_dir)), arguments)
+    except ValueError:
+        return None
