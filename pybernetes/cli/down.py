@@ -2,14 +2,22 @@
 
 import argparse
 
-from pybernetes.cluster import run_dir, subordinate_data
+from pybernetes.cluster import (
+    data_dirs,
+    directory_lock,
+    leftover_files,
+    remains,
+    run_dir,
+    subordinate_data,
+)
 from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
-from pybernetes.operations.down import stop
+from pybernetes.operations.down import stop, stop_without_spec
 from pybernetes.operations.machines import local
 from pybernetes.operations.purge import purge
+from pybernetes.operations.systemd import service as systemd
 
 from .arguments import Commands, data_dir, existing_cluster, running_clusters_hint, sudo_hint
 
@@ -22,22 +30,54 @@ def add_command(commands: Commands) -> None:
 
 def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
+    if not (directory.exists() or remains.exist(directory) or systemd.find(directory)):
+        _print_no_cluster(arguments)
+        return 0
+    with directory_lock.held(directory):
+        if data_dirs.exists(directory):
+            _down_with_spec(arguments)
+        else:
+            _down_without_spec(arguments)
+    return 0
+
+
+def _down_without_spec(arguments: argparse.Namespace) -> None:
+    """Stop and purge what is left of a cluster whose cluster.json is gone, if anything is."""
+    directory = data_dir(arguments)
+    was_running = stop_without_spec(directory)
+    if arguments.purge:
+        systemd.remove(directory)
+    has_leftover_files = leftover_files.are_ours(directory)
+    if has_leftover_files and arguments.purge:
+        purge(directory)
+        print("The cluster is down.")
+    elif has_leftover_files:
+        print(f"The cluster is down. Its cluster.json is missing from {directory}.")
+    elif was_running:
+        print(f"The cluster is down. Its files in {directory} had been deleted.")
+    else:
+        load(directory)  # refuses a directory with other content
+        _print_no_cluster(arguments)
+
+
+def _print_no_cluster(arguments: argparse.Namespace) -> None:
+    hint = sudo_hint(arguments) + running_clusters_hint(arguments, ["down"])
+    print(f"There is no cluster in {data_dir(arguments)}; nothing to stop.{hint}")
+
+
+def _down_with_spec(arguments: argparse.Namespace) -> None:
+    directory = data_dir(arguments)
     try:
-        saved = load(directory)
+        spec = existing_cluster(arguments)
     except DisplacedError as error:  # the data directory has been moved or copied
         if not (arguments.purge and error.is_duplicate):
             raise
         # Stop nothing: the processes and containers that a copy lists belong to the original.
         purge(directory)
         print("The duplicate is deleted.")
-        return 0
-    if saved is None:
-        hint = sudo_hint(arguments) + running_clusters_hint(arguments, ["down"])
-        print(f"There is no cluster in {directory}; nothing to stop.{hint}")
-        return 0
-    spec = existing_cluster(arguments)
-    supervisor_pid = run_dir.locked_by(spec.run)  # None if the cluster is not running
-    stop(spec, supervisor_pid, remove_pods=arguments.purge)
+        return
+    was_running = run_dir.locked_by(spec.run) is not None
+    stop(spec, remove_pods=arguments.purge)
     if arguments.purge:
         # `spec.machine` is set only in a multi-machine cluster. The file REMOVED shows that this
         # machine has already left it.
@@ -55,6 +95,5 @@ def _down(arguments: argparse.Namespace) -> int:
             raise ClusterError(f"cannot delete {error.filename}: {lost_access}") from error
         print("The cluster is down.")
     else:
-        hint = "" if supervisor_pid else running_clusters_hint(arguments, ["down"])
+        hint = "" if was_running else running_clusters_hint(arguments, ["down"])
         print(f"The cluster is down. Data directory: {spec.data_dir}{hint}")
-    return 0

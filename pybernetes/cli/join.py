@@ -11,13 +11,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import forks, hints, networks, ports, preflight, run_dir
+from pybernetes.cluster import directory_lock, forks, hints, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local, token_text
-from pybernetes.operations.purge import purge
+from pybernetes.operations.purge import clear_deleted_cluster, purge
 from pybernetes.operations.systemd import service as systemd
 from pybernetes.operations.up import bring_up
 
@@ -84,6 +84,19 @@ def _join(arguments: argparse.Namespace) -> int:
     # If the cluster is installed as a service, let systemd manage its supervisor (the process that
     # runs this machine's services), because a rejoin may kill the supervisor.
     systemd.before_up(directory, owner=None)
+    clear_deleted_cluster(directory)
+    with directory_lock.held(directory):
+        return _register_and_start(arguments, overrides, token, started_s)
+
+
+def _register_and_start(
+    arguments: argparse.Namespace,
+    overrides: dict[str, Any],
+    token: token_text.Token | None,
+    started_s: float,
+) -> int:
+    """Register this machine with the cluster, and start its services; return the exit code."""
+    directory = data_dir(arguments)
     saved = load(directory)
     # A machine also counts as new if it has been removed, or if its last join did not finish.
     markers = (directory / local.REMOVED, directory / local.JOINING)
@@ -186,8 +199,7 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
     if previous is not None and (spec.data_dir / local.REMOVED).exists():
         from pybernetes.operations.machines.leave import delete_credentials
 
-        supervisor_pid = run_dir.locked_by(previous.run)
-        stop(previous, supervisor_pid, remove_pods=True)
+        stop(previous, remove_pods=True)
         delete_credentials(previous)
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     (spec.data_dir / local.JOINING).touch()
@@ -204,6 +216,6 @@ def _stop_if_settings_changed(before: ClusterSpec) -> None:
         return
     # If the pod CIDR of the machine's first node has changed, the pods must stop too.
     if after.node_cidr(1) != before.node_cidr(1):
-        stop(before, supervisor_pid)
+        stop(before)
     elif supervisor_pid is not None:
         run_dir.end([supervisor_pid], grace_s=0)  # the next supervisor adopts the pods

@@ -17,7 +17,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pybernetes.cluster import data_dirs, hints, kubeconfig, preflight, run_dir
+from pybernetes.cluster import data_dirs, directory_lock, hints, kubeconfig, preflight
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.formats import yaml_values
 from pybernetes.formats.platforms import go_architecture
@@ -25,9 +25,9 @@ from pybernetes.machinery import durations, releases
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
-from pybernetes.operations.down import stop
+from pybernetes.operations.down import stop, stop_without_spec
 from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
-from pybernetes.operations.purge import purge
+from pybernetes.operations.purge import clear_deleted_cluster, purge
 
 KIND_PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
@@ -229,7 +229,7 @@ def _cluster_name(arguments: Arguments, configured: str = "") -> str:
 
 def _kind_clusters() -> dict[str, data_dirs.Found]:
     """Return the kind clusters, by their name without KIND_PREFIX."""
-    clusters = filter(_is_kind_cluster, data_dirs.find())
+    clusters = filter(_is_kind_cluster, data_dirs.find_all())
     return {cluster.name.removeprefix(KIND_PREFIX): cluster for cluster in clusters}
 
 
@@ -284,9 +284,8 @@ def _create(arguments: Arguments) -> None:
     config.node_names(name, kind_config)  # checks the name
     directory = data_dirs.directory_of(KIND_PREFIX + name)
     arguments.data_dir = directory
-    if directory.exists():
-        text = f'node(s) already exist for a cluster with the name "{name}"'
-        raise ClusterError(f"failed to create cluster: {text}")
+    clear_deleted_cluster(directory)
+    _refuse_existing(name, directory)
     kubeconfigs.read(kubeconfig_path)  # reject a damaged kubeconfig before anything starts
     _log(arguments, f'Creating cluster "{name}" ...')
     warn = partial(_warn, arguments)
@@ -296,17 +295,25 @@ def _create(arguments: Arguments) -> None:
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _warn(arguments, f"{variable} is ignored: nodes are not containers")
     spec_overrides |= create.spec_fields(name, kind_config, warn, log=partial(_log, arguments))
-    # Creating the directory acts as a lock: only one of two concurrent commands may clean up.
-    directory.mkdir(mode=0o700, parents=True)
-    try:
-        spec = create.start(directory, spec_overrides, kind_config, timeout_s)
-        kubeconfigs.add(kubeconfig_path, kubeconfig.admin_tree(spec))
-    except (ClusterError, OSError) as error:
-        if not arguments.retain:
-            _stop_and_purge(directory)
-        hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
-        raise ClusterError(f"failed to create cluster: {error}{hint}") from error
+    with directory_lock.held(directory):
+        _refuse_existing(name, directory)  # again: only one of two concurrent commands may clean up
+        try:
+            spec = create.start(directory, spec_overrides, kind_config, timeout_s)
+            kubeconfigs.add(kubeconfig_path, kubeconfig.admin_tree(spec))
+        except (ClusterError, OSError) as error:
+            hint = ""
+            if not arguments.retain:
+                _stop_and_purge(directory)
+                hint = "\nThe cluster was deleted; --retain keeps its logs."
+            raise ClusterError(f"failed to create cluster: {error}{hint}") from error
     _report_created(arguments, spec)
+
+
+def _refuse_existing(name: str, directory: Path) -> None:
+    """Raise ClusterError if the directory has a cluster, or other files."""
+    if data_dirs.exists(directory) or load(directory) is not None:
+        text = f'node(s) already exist for a cluster with the name "{name}"'
+        raise ClusterError(f"failed to create cluster: {text}")
 
 
 def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
@@ -325,9 +332,12 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
 
 
 def _stop_and_purge(directory: Path) -> None:
-    if (directory / "cluster.json").exists() and (spec := load(directory)):
-        stop(spec, run_dir.locked_by(spec.run), remove_pods=True)
-    purge(directory)
+    with directory_lock.held(directory):
+        if (directory / "cluster.json").exists() and (spec := load(directory)):
+            stop(spec, remove_pods=True)
+        else:
+            stop_without_spec(directory)
+        purge(directory)
 
 
 def _delete_one(arguments: Arguments) -> None:

@@ -2,7 +2,7 @@
 
 import argparse
 
-from pybernetes.cluster import hints, run_dir
+from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
@@ -31,8 +31,7 @@ def _leave(arguments: argparse.Namespace) -> int:
     # The first announcement removes this machine's member of the store (our etcd), while that
     # member can still vote. The second deletes the machine's Nodes, once their pods are gone.
     announce(has_stopped=False)
-    supervisor_pid = run_dir.locked_by(spec.run)
-    stop(spec, supervisor_pid, remove_pods=True)
+    stop(spec, remove_pods=True)
     announce(has_stopped=True)
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")

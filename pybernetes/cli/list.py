@@ -28,7 +28,7 @@ def _list(arguments: argparse.Namespace) -> int:
             "data_dir": str(cluster.directory),
             "strict": bool(cluster.spec and cluster.spec.strict),
         }
-        for cluster in data_dirs.find()
+        for cluster in data_dirs.find_all()
     ]
     if arguments.json:
         print(orjson.dumps(rows).decode())
@@ -44,7 +44,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _state_of(cluster: data_dirs.Found) -> str:
-    """Return `up`, `down`, `damaged` or `unsupervised`.
+    """Return `up`, `down`, `damaged`, `orphaned` or `unsupervised`.
 
     The supervisor is the process that starts and watches a cluster's services. The cluster is
     unsupervised if that process is dead while the services, or their Docker container, still run.

@@ -8,6 +8,7 @@ from typing import NoReturn
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations import activity, external_etcd
+from pybernetes.operations.purge import clear_deleted_cluster
 
 from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
 from .backup import NO_VOLUMES
@@ -50,6 +51,7 @@ def _restore(arguments: argparse.Namespace) -> int:
         replaces=arguments.replace,
         is_drill=arguments.copy,
     )
+    clear_deleted_cluster(data_dir(arguments))
     spec = restoring.restore(data_dir(arguments), request)
     print(f"Restored. {NO_VOLUMES}")
     exec_up(spec, arguments.timeout)

@@ -8,7 +8,7 @@ import argparse
 import os
 import sys
 
-from pybernetes.cluster import control, hints, launch, programs, run_dir
+from pybernetes.cluster import control, directory_lock, hints, launch, programs, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.machines import local
 from pybernetes.operations.preparation import prepare
@@ -35,6 +35,9 @@ def _supervise(arguments: argparse.Namespace) -> int:
         except ClusterError as error:
             print(hints.for_cluster(f"pybernetes: {error}", data_dir(arguments)), file=sys.stderr)
             return unit.REFUSED  # the exit code of a service that can never start
+    else:
+        existing_cluster(arguments)  # raises before the lock would create a directory
+        directory_lock.acquire(data_dir(arguments))  # the supervisor releases it
     saved = existing_cluster(arguments)
     if (supervisor_pid := run_dir.locked_by(saved.run)) is not None:
         if not arguments.systemd:

@@ -3,7 +3,7 @@
 import argparse
 import os
 
-from pybernetes.cluster import hints, run_dir
+from pybernetes.cluster import directory_lock, hints, run_dir
 from pybernetes.operations.systemd import service
 from pybernetes.operations.up import bring_up, require_spare_member
 
@@ -27,7 +27,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
         print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
         return 0
     service.require_root_only(directory)
-    service.lock(directory)  # keeps the service from starting again until `unlock`
+    directory_lock.acquire(directory)  # keeps the service from starting again
     supervisor = run_dir.locked_by(directory / "run")  # its PID, or None
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     # The new supervisor inherits the service's variables, unless the user has set them too.
@@ -40,7 +40,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
         # This sends SIGKILL at once, because SIGTERM would make the supervisor stop the pods.
         run_dir.end([supervisor], grace_s=0)
     service.remove(directory)
-    service.unlock()
+    directory_lock.release(directory)
     print(f"Removed {file}.", flush=True)
     if is_up:
         bring_up(directory, name="", overrides={}, timeout_s=arguments.timeout, force=True)

@@ -19,6 +19,7 @@ from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.operations import external_etcd
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local
+from pybernetes.operations.purge import clear_deleted_cluster
 from pybernetes.operations.up import bring_up
 
 from .arguments import Add, Commands, add_timeout, cluster_name, data_dir, given_values
@@ -152,6 +153,7 @@ def _up(arguments: argparse.Namespace) -> int:
         raise ClusterError("--base-image needs --in-docker")
     settings = _given_settings(arguments)
     directory = data_dir(arguments)
+    clear_deleted_cluster(directory)
     old_spec = load(directory)
     overrides = {**_machine_fields(arguments, old_spec), **settings}
     try:

@@ -6,10 +6,11 @@ The supervisor, the parent of a cluster's processes, normally does this when the
 `spec.run` is the directory with the pid files of those processes.
 """
 
+import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from . import fault_record, forks, networks, programs, rootless, run_dir
+from . import fault_record, forks, networks, programs, remains, rootless, run_dir
 from .children import STOP_BEFORE_PODS
 from .errors import with_log_path
 from .plan import Process, node_flags, proxy_flags
@@ -85,6 +86,7 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
         run_dir.terminate_all(spec.run, grace_s)
         rootless.stop(spec)
 
+    kill_unrecorded_services(spec)
     fault_record.delete(spec)
     running = run_dir.running_pids(spec.run)
     # First end the processes that would react to stopping pods, such as agents and controllers.
@@ -92,6 +94,24 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
         (pid for name, pid in running.items() if name.startswith(STOP_BEFORE_PODS)), grace_s
     )
     clean(spec, stop_services, remove_pods=remove_pods, has_networks=not networks.are_taken(spec))
+
+
+def kill_unrecorded_services(spec: ClusterSpec) -> None:
+    """Kill the cluster's own processes that have no pid file. Pods are spared.
+
+    No supervisor may hold the cluster's lock.
+    """
+    recorded_pids = {os.getpid(), *run_dir.running_pids(spec.run).values()}
+    # One of them may be a supervisor that has lost its lock file, and restarts the others.
+    while unrecorded_pids := remains.service_pids(spec.data_dir) - recorded_pids:
+        run_dir.end(unrecorded_pids, grace_s=0)
+
+
+def sweep(spec: ClusterSpec) -> None:
+    """Remove what `clean` cannot find, because a file is missing. Raises ClusterError."""
+    has_cluster = (spec.data_dir / "cluster.json").exists()
+    keeps_pods = has_cluster and not (spec.run / run_dir.DISCARD_PODS).exists()
+    remains.remove(spec.data_dir, keeps_containers=keeps_pods)
 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:

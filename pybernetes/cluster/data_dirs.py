@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pybernetes.primitives.dataclass import dataclass
 
-from . import run_dir
+from . import leftover_files, remains, run_dir
 from .settings import CONTEXT, ISOLATED
 from .spec import CLUSTERS, ClusterError, ClusterSpec, load
 
@@ -45,10 +45,14 @@ class Found:
     """The cluster's spec; None if its cluster.json is unreadable."""
     supervisor: int | None
     """The supervisor's pid; None if it is not running."""
+    is_orphaned: bool = False
+    """Whether some of its processes run, although the files that lead to them are gone."""
 
     @property
     def state(self) -> str:
-        """`up`, `unsupervised` (services run, their supervisor is dead), `down` or `damaged`."""
+        """`up`, `unsupervised` (its supervisor is dead), `orphaned`, `down` or `damaged`."""
+        if self.is_orphaned:
+            return "orphaned"
         if self.supervisor:
             return "up"
         if run_dir.running_pids(self.directory / "run"):
@@ -133,17 +137,42 @@ def cluster_in(directory: Path) -> ClusterSpec | None:
 def find() -> Iterator[Found]:
     """Yield the clusters of the home directory, then this user's running clusters elsewhere."""
     seen = set()
-    clusters_dir = home() / CLUSTERS
-    names = sorted(entry.name for entry in clusters_dir.iterdir()) if clusters_dir.is_dir() else []
-    for name in (DEFAULT, *names):
-        directory = home() if name == DEFAULT else clusters_dir / name
+    for directory in _places_in_home():
         if exists(directory):
             seen.add(directory)
-            yield _inspect(name, directory)
+            yield _inspect(directory)
     for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
             if exists(directory):  # a supervisor in a container names a path that is not here
-                yield _inspect("", directory)
+                yield _inspect(directory)
+
+
+def find_all() -> Iterator[Found]:
+    """Like `find`, but also yield the clusters that have lost their supervisor or their files."""
+    running_directories = remains.data_directories()
+    clusters = {cluster.directory: cluster for cluster in find()}
+    for directory in (*_places_in_home(), *sorted(running_directories)):
+        is_cluster = directory in running_directories or leftover_files.are_ours(directory)
+        if is_cluster and directory not in clusters:
+            clusters[directory] = _inspect(directory)
+    for cluster in clusters.values():
+        has_files = exists(cluster.directory) and cluster.state in ("up", "unsupervised")
+        is_orphaned = cluster.directory in running_directories and not has_files
+        yield replace(cluster, is_orphaned=is_orphaned)
+
+
+def _places_in_home() -> list[Path]:
+    """Return the home directory, and the directories of its named clusters."""
+    clusters_dir = home() / CLUSTERS
+    named = sorted(clusters_dir.iterdir()) if clusters_dir.is_dir() else []
+    return [home(), *named]
+
+
+def _name_of(directory: Path) -> str:
+    """Return the name of a directory's cluster; "" outside the home directory."""
+    if directory == home():
+        return DEFAULT
+    return directory.name if directory.parent == home() / CLUSTERS else ""
 
 
 def cidrs_taken() -> list[str]:
@@ -165,9 +194,9 @@ def networks_last_used() -> dict[str, float]:
     return used
 
 
-def _inspect(name: str, directory: Path) -> Found:
+def _inspect(directory: Path) -> Found:
     try:
         spec = cluster_in(directory)
     except ClusterError:
         spec = None
-    return Found(name, directory, spec, run_dir.locked_by(directory / "run"))
+    return Found(_name_of(directory), directory, spec, run_dir.locked_by(directory / "run"))

@@ -1,11 +1,13 @@
 """The pid files and the lock in a cluster's run directory.
 
 The supervisor is the process that starts and restarts a cluster's services. It holds the lock, and
-writes its pid into the lock file. Each `run` parameter is the run directory.
+writes its pid into the lock file, and a second line once it is stopping. Each `run` parameter is
+the run directory.
 
 A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """
 
+import errno
 import fcntl
 import os
 import select
@@ -25,6 +27,8 @@ SUPERVISE = "pybernetes supervise --data-dir "
 
 LINE_BYTES = 32
 """The fixed size of a pid file."""
+STOPPING = "stopping"
+"""The second line of the lock file while the supervisor stops the cluster."""
 KILL_TIMEOUT_S = 60.0
 DISCARD_PODS = "discard-pods"
 """The name of the marker file that `discard_pods` creates. It exists until the next start."""
@@ -51,12 +55,36 @@ def lock(run: Path) -> None:
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))
+    _overwrite(descriptor, "", number=1)
     _lock_descriptors.append(descriptor)
 
 
-def _overwrite(descriptor: int, line: str) -> None:
-    """Overwrite a file's only line, padded to a fixed size. This works even on a full disk."""
-    os.pwrite(descriptor, f"{line:<{LINE_BYTES - 1}}\n".encode(), 0)
+def _overwrite(descriptor: int, line: str, number: int = 0) -> None:
+    """Overwrite a line of a file, padded to a fixed size. This works even on a full disk."""
+    os.pwrite(descriptor, f"{line:<{LINE_BYTES - 1}}\n".encode(), number * LINE_BYTES)
+
+
+def announce_stop() -> None:
+    """In the supervisor: tell `up` to wait for its exit, instead of using the cluster."""
+    for descriptor in _lock_descriptors:
+        with suppress(OSError):  # a read-only disk must not prevent the stop
+            _overwrite(descriptor, STOPPING, number=1)
+
+
+def is_stopping(run: Path) -> bool:
+    """Return whether the last supervisor has announced its stop."""
+    try:
+        return STOPPING in (run / "lock").read_text()
+    except FileNotFoundError:
+        return False
+
+
+def is_lock_deleted() -> bool:
+    """Return whether this process holds a lock file that has been deleted, not just moved."""
+    try:
+        return any(os.fstat(descriptor).st_nlink == 0 for descriptor in _lock_descriptors)
+    except OSError as error:
+        return error.errno == errno.ESTALE  # another NFS client has deleted it
 
 
 def close_inherited_lock() -> None:
@@ -155,7 +183,7 @@ def terminate_all(run: Path, grace_s: float) -> None:
     """Stop every process that a killed supervisor left behind, and delete the pid files."""
     end(running_pids(run).values(), grace_s)
     for file in run.glob("*.pid"):
-        file.unlink()
+        file.unlink(missing_ok=True)
 
 
 def pause_marker(run: Path, name: str) -> Path:

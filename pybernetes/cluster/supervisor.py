@@ -15,6 +15,9 @@ report their state through a pipe (`activation`).
 A service that sends no heartbeat through that pipe is killed and restarted. The supervisor needs no
 free disk space.
 
+If its lock file is deleted, as by `rm -rf` on the data directory, no command can find the cluster
+through files any more. The supervisor then kills everything and removes the cluster's `remains`.
+
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
 On SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
 `status_watchers.py` serves the clients of its control socket.
@@ -45,6 +48,7 @@ from pybernetes.linux.pids import exit_descriptor, thread_states
 
 from . import (
     cleanup,
+    directory_lock,
     fault_record,
     forks,
     old_proxy,
@@ -118,6 +122,7 @@ class Supervisor:
         gc.disable()  # imports create no garbage
         self._handle_signals()  # before locking: a process that sees the lock may send a signal
         run_dir.lock(self._spec.run)
+        directory_lock.release(self._spec.data_dir)
         notify_started()
         crashes.report_through(self._spec.run / crashes.LINK)
         if owner is not None:
@@ -131,7 +136,7 @@ class Supervisor:
         gc.freeze()
         gc.enable()
         unused_memory.release()
-        while not self._must_stop:
+        while not (self._must_stop or run_dir.is_lock_deleted()):
             if self._must_reload:
                 self._must_reload = False
                 self._reload()
@@ -224,8 +229,9 @@ class Supervisor:
         signal.signal(signal.SIGUSR1, self._request_reload)
         self._selector.register(read_end, selectors.EVENT_READ, lambda _: os.read(read_end, 4096))
 
-    def _request_stop(self, _number: int, _frame: object) -> None:
+    def _request_stop(self, *_: object) -> None:
         self._must_stop = True
+        run_dir.announce_stop()
 
     def _request_reload(self, _number: int, _frame: object) -> None:
         self._must_reload = True
@@ -243,7 +249,7 @@ class Supervisor:
             self._unregister_and_close(exit_fd)
             # Have the shutdown remove the pods instead of keeping them, since their owner is gone.
             run_dir.discard_pods(self._spec.run)
-            self._must_stop = True
+            self._request_stop()
 
         self._selector.register(exit_fd, selectors.EVENT_READ, on_owner_exit)
 
@@ -448,7 +454,17 @@ class Supervisor:
         self._status_watchers.publish()
 
     def _stop_all(self) -> None:
-        """Stop all processes and pods, dependencies last; undo their changes to the host."""
+        """Stop all processes and pods, and undo their changes to the host."""
+        try:
+            if run_dir.is_lock_deleted():
+                print("the lock file has been deleted; killing the cluster", flush=True)
+            else:
+                self._stop_in_order()
+        finally:
+            cleanup.sweep(self._spec)
+
+    def _stop_in_order(self) -> None:
+        """Stop the processes and pods gracefully, dependencies last."""
         self._processes.stopping = True
         self._status_watchers.publish()
         fault_record.delete(self._spec)

@@ -1,23 +1,35 @@
-"""`pybernetes down`: stops a cluster, and keeps its data."""
+"""`pybernetes down`: stops a cluster, and keeps its data.
 
-from pybernetes.cluster import (
-    cleanup,
-    launch,
-    run_dir,
-)
-from pybernetes.cluster.spec import ClusterSpec
+A cluster is normally stopped through its files, in order and gracefully. What those do not lead to,
+because some or all of them are gone, is found on the host by `remains`.
+"""
+
+from pathlib import Path
+
+from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 from .systemd import service as systemd
 
 STOP_TIMEOUT_S = 60
 
 
-def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False) -> None:
+def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
     """Stop a cluster's processes, and undo their changes to the host. Raises ClusterError.
 
-    `supervisor` is the PID of the process that runs the cluster's services, or None if none runs.
     The pods' logs and emptyDirs are kept, unless `remove_pods` is set.
     """
+    with directory_lock.held(spec.data_dir):
+        try:
+            _stop_in_order(spec, remove_pods=remove_pods)
+        finally:
+            remains.remove(spec.data_dir, keeps_containers=not remove_pods)
+        launch.forget(spec)  # deletes the record of how the cluster was started
+
+
+def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
+    """Have the supervisor stop the cluster, or do that in its place."""
+    supervisor = run_dir.locked_by(spec.run)
     if remove_pods:
         run_dir.discard_pods(spec.run)  # leaves a marker for the process that stops the pods
     elif supervisor and not launch.is_current(spec):
@@ -31,4 +43,30 @@ def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False
     is_clean = run_dir.end_supervisor(spec.run, supervisor, STOP_TIMEOUT_S)
     if not is_clean or (remove_pods and cleanup.has_pods(spec)):
         cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
-    launch.forget(spec)  # deletes the record of how the cluster was started
+
+
+def stop_without_spec(directory: Path) -> bool:
+    """Kill a cluster that has lost its cluster.json; return whether anything of it was left.
+
+    The caller holds the `directory_lock`. Raises ClusterError.
+    """
+    systemd.stop(directory)
+    has_remains = remains.exist(directory)
+    if has_remains:
+        remains.remove(directory)
+    return has_remains
+
+
+def wait_until_stopped(directory: Path) -> None:
+    """If the supervisor is stopping the cluster, wait for its exit. Raises ClusterError.
+
+    It does so after an interrupted `down`, or when its owner has exited.
+    """
+    run = directory / "run"
+    supervisor = run_dir.locked_by(run)
+    if not supervisor or not run_dir.is_stopping(run):
+        return
+    if not run_dir.wait_gone(supervisor, STOP_TIMEOUT_S):
+        raise ClusterError(
+            f"{directory}: this cluster is still stopping; `pybernetes down` forces it to"
+        )

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from pybernetes.cluster import (
+    cleanup,
     data_dirs,
     forks,
     launch,
@@ -199,6 +200,7 @@ def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     Two processes are spared. The proxy forwards traffic until its successor has taken over, and the
     NETWORK process holds a rootless cluster's namespaces.
     """
+    cleanup.kill_unrecorded_services(spec)
     running = run_dir.running_pids(spec.run)
     agent_pids = [pid for name, pid in running.items() if name.startswith("node-")]
     run_dir.end(agent_pids, grace_s=0)  # on SIGTERM they may be configured to stop their pods

@@ -1,11 +1,13 @@
-"""Deletes the data directory of a stopped cluster."""
+"""Deletes the data directory of a stopped cluster, or what is left of one."""
 
 import errno
 from pathlib import Path
 
-from pybernetes.cluster.spec import CLUSTERS
+from pybernetes.cluster import data_dirs, directory_lock, leftover_files
+from pybernetes.cluster.spec import CLUSTERS, ClusterError
 from pybernetes.linux.removal import require_no_mounts
 
+from .down import stop_without_spec
 from .systemd import service as systemd
 
 
@@ -18,13 +20,17 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     from pybernetes.engine.host import container_files
     from pybernetes.services.nodeagent.host import private_dirs
 
-    entries = [entry for entry in directory.iterdir() if entry.name != CLUSTERS]
+    entries = leftover_files.entries(directory)
     require_no_mounts(*entries)
     systemd.remove(directory)  # the cluster's systemd unit, if it has one
-    # cluster.json last, so that a purge that has failed can be repeated
+    marker = directory / leftover_files.PURGED
+    _mark_as_purged(marker)
+    # cluster.json last, so that a purge that has failed is repeated with the cluster's settings
     entries.sort(key=lambda entry: entry.name == "cluster.json")
     for entry in entries:
-        container_files.remove(entry)
+        if entry != marker:
+            container_files.remove(entry)
+    marker.unlink(missing_ok=True)
     private_dirs.prune()  # unregisters the directories that no longer hold data
     if keeps_directory:
         return
@@ -32,6 +38,43 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     if directory.parent.name == CLUSTERS:  # a named cluster, perhaps the last one
         _remove_if_unused(directory.parent)
         _remove_if_unused(directory.parent.parent)
+
+
+def clear_deleted_cluster(directory: Path) -> None:
+    """Make room for a new cluster where an earlier one was deleted, but not completely.
+
+    Files that may be the user's are left for `load` to refuse. Raises OSError, and ClusterError if
+    the earlier cluster could still be repaired.
+    """
+    if not _is_deleted(directory):
+        return
+    with directory_lock.held(directory):
+        if not _is_deleted(directory):  # another command has been quicker
+            return
+        if leftover_files.have_irreplaceable_data(directory):
+            if not leftover_files.are_ours(directory):
+                return
+            raise ClusterError(
+                f"{directory / 'cluster.json'} is missing. Put it back, or delete the rest of the"
+                " cluster with `pybernetes down --purge`"
+            )
+        if stop_without_spec(directory):
+            print(f"Stopped an earlier cluster, whose files in {directory} were deleted.")
+        if leftover_files.are_ours(directory):
+            purge(directory, keeps_directory=True)
+
+
+def _is_deleted(directory: Path) -> bool:
+    return leftover_files.is_purged(directory) or not data_dirs.exists(directory)
+
+
+def _mark_as_purged(marker: Path) -> None:
+    """Tell the next command to finish the purge, should this one be killed."""
+    try:
+        marker.touch()
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a purge must free a full disk
+            raise
 
 
 def _remove_if_unused(directory: Path) -> None:

@@ -26,14 +26,14 @@ ATTEMPTS_MAX = 3
 
 
 def wait_ready(
-    spec: ClusterSpec, timeout_s: float, started_s: float, new_supervisor: int | None = None
+    spec: ClusterSpec, timeout_s: float, started_s: float, *, stops_on_failure: bool = False
 ) -> None:
     """Wait until all processes and nodes are ready. Raises ClusterError.
 
     `started_s` is the monotonic time from which the printed durations count.
 
-    `new_supervisor` is the supervisor's pid if the caller has just started it. A process that fails
-    to start then stops the cluster again. With None, the cluster and its pods keep running.
+    With `stops_on_failure`, a process that fails to start stops the cluster again. Otherwise the
+    cluster and its pods keep running.
     """
     reported: set[str] = set()
     restarts_before: dict[str, int] = {}
@@ -54,7 +54,7 @@ def wait_ready(
                 report(name, f"{name} is ready")
             elif attempts >= ATTEMPTS_MAX:
                 local.require_member(spec)  # if this raises, it is the better explanation
-                raise _give_up(spec, process, new_supervisor)
+                raise _give_up(spec, process, stops_cluster=stops_on_failure)
         for node in status["nodes_ready"]:
             # With several machines, the first Node of each has the machine's name.
             display_name = spec.machine if spec.machine and node == "node-1" else node
@@ -62,7 +62,7 @@ def wait_ready(
         if not control.unready(spec, status):
             return
     # The statuses end only when the supervisor exits.
-    if new_supervisor is not None and not run_dir.running_pids(spec.run):
+    if stops_on_failure and not run_dir.running_pids(spec.run):
         launch.forget(spec)  # nothing runs, so the cluster counts as down again
     local.require_member(spec)
     log = spec.logs / "supervisor.log"
@@ -72,15 +72,13 @@ def wait_ready(
     raise ClusterError(f"the supervisor has exited. The last line of {log}: {line}")
 
 
-def _give_up(
-    spec: ClusterSpec, process: Mapping[str, Any], new_supervisor: int | None
-) -> ClusterError:
-    """Stop a cluster that was down before; return the error about the process that failed."""
+def _give_up(spec: ClusterSpec, process: Mapping[str, Any], *, stops_cluster: bool) -> ClusterError:
+    """Stop the cluster if asked to; return the error about the process that failed."""
     name = process["name"]
     text = f"{name} failed to start: {process['detail']}\nLog: {spec.logs / name}.log"
     # A store member that has lost its data can only be replaced while the other members run.
     if name in store_data.lost(spec):
         text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
-    elif new_supervisor is not None:
-        stop(spec, new_supervisor)
+    elif stops_cluster:
+        stop(spec)
     return ClusterError(text)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.cluster import (
     control,
+    directory_lock,
     forks,
     programs,
     run_dir,
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 
 def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
-    """Start the supervisor in the background; return its pid."""
+    """Start the supervisor in the background; return its pid. It inherits the `directory_lock`."""
     if (unit := systemd.find(spec.data_dir)) is not None:
         for reservation in sockets:  # the systemd service reserves them again
             reservation.close()
@@ -39,6 +40,7 @@ def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int
     main = partial(_supervise_detached, spec, sockets, owner)
     # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
     pid = forks.fork(partial(forks.run_as, f"{run_dir.SUPERVISE}{spec.data_dir}", main))
+    directory_lock.pass_on(spec.data_dir)
     for sock in sockets:  # the supervisor has inherited its own copies
         sock.close()
     return pid
@@ -66,6 +68,8 @@ def supervise(
     `sockets` are its control socket and the reservations from `preparation.prepare`. The cluster
     also stops when the process `owner` exits.
     """
+    # First, so that `remains` also finds the fork that issues the certificates.
+    set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     # The services inherit this variable, which selects their implementation of gRPC.
     os.environ[TRANSPORT_VARIABLE] = spec.transport
     try:
@@ -77,7 +81,6 @@ def supervise(
     from pybernetes.cluster.supervisor import Supervisor
 
     wait_for_scope()  # systemd created the scope during the import
-    set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     try:
         Supervisor(spec, sockets, _new_backup_schedule).run(issuing, owner, systemd.notify_started)
     except ClusterError as error:

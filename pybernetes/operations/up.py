@@ -8,7 +8,8 @@ the supervisor, the process that starts and restarts the services:
 - A supervisor runs: the settings that may change while it runs are applied, and others are refused.
   If the package was upgraded, the supervisor and the services restart, and the pods keep running.
 
-In both cases, `wait_ready` then waits for the services and the nodes.
+In both cases, `wait_ready` then waits for the services and the nodes. Up to that wait, `up` holds
+the `directory_lock`, so that it never overlaps with a `down` or another `up`.
 
 A `ClusterSpec` holds a cluster's settings: `saved` is the spec on disk, and `spec` the desired one.
 `spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty.
@@ -32,6 +33,7 @@ from typing import Any
 from pybernetes.cluster import (
     control,
     data_dirs,
+    directory_lock,
     forks,
     launch,
     networks,
@@ -58,6 +60,7 @@ from pybernetes.component import code_version
 from pybernetes.primitives.dataclass import dataclass
 
 from . import external_etcd, resizing
+from .down import wait_until_stopped
 from .machines import local
 from .preparation import prepare, save_backup_credentials
 from .readiness import wait_ready
@@ -101,17 +104,45 @@ def bring_up(
     if owner is not None and not 0 < owner < 2**31:
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
     systemd.before_up(directory, owner)  # acts only if the cluster is installed under systemd
-    saved = load(directory)
-    spec = _desired_spec(directory, name, overrides, saved)
-    etcd_content = external_etcd.check(spec, saved, etcd_files)
-    request = _Request(
-        overrides=overrides,
-        etcd_content=etcd_content,
-        owner=owner,
-        force=force,
-        started_s=started_s,
-        timeout_s=timeout_s,
-    )
+    with directory_lock.held(directory):
+        wait_until_stopped(directory)
+        saved = load(directory)
+        spec = _desired_spec(directory, name, overrides, saved)
+        request = _Request(
+            overrides=overrides,
+            etcd_content=external_etcd.check(spec, saved, etcd_files),
+            owner=owner,
+            force=force,
+            started_s=started_s,
+            timeout_s=timeout_s,
+        )
+        if not _must_start_before_shrinking(spec, saved, request):
+            return _start_or_update(spec, saved, request, reserved)
+    size_overrides = {key: value for key, value in overrides.items() if key in NODE_SIZE}
+    other_overrides = {key: value for key, value in overrides.items() if key not in NODE_SIZE}
+    bring_up(directory, name, other_overrides, timeout_s, owner, etcd_files)
+    return bring_up(directory, name, size_overrides, timeout_s)
+
+
+def _must_start_before_shrinking(
+    spec: ClusterSpec, saved: ClusterSpec | None, request: _Request
+) -> bool:
+    """Return whether a stopped cluster must first start with its old node size.
+
+    Only a running cluster can tell whether its pods still fit.
+    """
+    if saved is None or request.force or run_dir.locked_by(spec.run) is not None:
+        return False
+    return _shrinks_nodes(spec, saved, request.overrides)
+
+
+def _start_or_update(
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    request: _Request,
+    reserved: Sequence[socket.socket],
+) -> ClusterSpec:
+    """Bring the cluster from `saved` to `spec`, and wait until it is ready."""
     supervisor_pid = run_dir.locked_by(spec.run)
     if saved and _changes_host_network(spec, saved) and launch.exists(spec):
         _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
@@ -119,23 +150,13 @@ def bring_up(
         return _update_running_cluster(spec, saved, supervisor_pid, request)
 
     # No supervisor runs.
-    if saved and not force:
+    if saved and not request.force:
         require_spare_member(saved)
-        if _shrinks_nodes(spec, saved, overrides):
-            # Only a running cluster can tell whether its pods still fit, so it first starts with
-            # the old size.
-            size_overrides = {key: value for key, value in overrides.items() if key in NODE_SIZE}
-            other_overrides = {
-                key: value for key, value in overrides.items() if key not in NODE_SIZE
-            }
-            bring_up(directory, name, other_overrides, timeout_s, owner, etcd_files)
-            return bring_up(directory, name, size_overrides, timeout_s)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
     spec, supervisor_pid = _prepare_and_start(spec, saved, request, reserved)
-    # If the wait fails because a signal has killed the supervisor, that signal is reported. With
-    # `new_supervisor`, a failed start stops the cluster again.
+    # If the wait fails because a signal has killed the supervisor, that signal is reported.
     with control.reporting_signal(supervisor_pid):
-        wait_ready(spec, timeout_s, started_s, new_supervisor=supervisor_pid if was_down else None)
+        wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
     return spec
 
 
@@ -180,6 +201,8 @@ def _update_running_cluster(
         without_changes = replace(request, overrides={}, etcd_content={})
         saved, supervisor_pid = _prepare_and_start(spec=saved, saved=saved, request=without_changes)
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
+    # The supervisor may be slow to respond, and `down` must not have to wait for it.
+    directory_lock.release(spec.data_dir)
     # The supervisor's count would include the nodes that the autoscaler has added.
     nodes_before = saved.nodes if spec.max_nodes else control.nodes(spec, request.timeout_s)
     if spec.nodes != nodes_before or request.overrides.keys() & NODE_SIZE:

@@ -4,15 +4,14 @@ Old data is moved aside, not deleted, and each step can be repeated after an int
 """
 
 import asyncio
-import fcntl
 import os
 import secrets
 import tempfile
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from pathlib import Path
 
-from pybernetes.cluster import launch, plan, run_dir
+from pybernetes.cluster import directory_lock, launch, plan, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import sync_directory
@@ -36,20 +35,11 @@ def first_revision(backup_revision: int, now_s: float) -> int:
     return max(backup_revision + REVISION_BUMP_MIN, int(now_s * 1e6))
 
 
-@contextmanager
-def exclusive(data_dir: Path) -> Iterator[None]:
-    """Lock a data directory against other restores and the systemd service. Raises ClusterError."""
+def exclusive(data_dir: Path) -> AbstractContextManager[None]:
+    """Lock a data directory against other commands and the systemd service. Raises ClusterError."""
     # Wait for the lock only if there is a systemd service, which holds it briefly as it starts.
-    wait_flag = 0 if systemd.find(data_dir) else fcntl.LOCK_NB
-    lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | wait_flag)
-        except BlockingIOError:
-            raise ClusterError(f"{data_dir}: another restore is running") from None
-        yield
-    finally:
-        os.close(lock)
+    wait_s = directory_lock.WAIT_S if systemd.find(data_dir) else 0
+    return directory_lock.held(data_dir, wait_s)
 
 
 def stop_control_plane(spec: ClusterSpec) -> None:

@@ -4,11 +4,11 @@ The supervisor is the process that runs a cluster's components. A cluster is "in
 `pybernetes install` has given it a systemd unit, which is called "the service" here. A `directory`
 is always the cluster's data directory.
 
-systemd may restart a killed supervisor at any time. So each process that prepares a start holds a
-lock on the data directory: the commands `up`, `join` and `recover`, and the service itself.
+systemd may restart a killed supervisor at any time. So the service takes the `directory_lock`, as
+the commands do.
 """
 
-import fcntl
+import math
 import os
 import socket
 import stat
@@ -19,7 +19,7 @@ from typing import Final
 
 import orjson
 
-from pybernetes.cluster import launch, run_dir
+from pybernetes.cluster import directory_lock, launch, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
 
@@ -56,8 +56,6 @@ HOST_VARIABLES: Final = (
 )
 """The variables that the cluster's components read besides their PYBERNETES_* settings."""
 
-_lock_descriptors: list[int] = []
-"""The descriptor of the locked data directory, if this process holds the lock."""
 _notify_sockets: list[str] = []
 """The address of systemd's notification socket, until `notify_started` has used it."""
 
@@ -94,22 +92,8 @@ def require_root_only(directory: Path) -> None:
         )
 
 
-def lock(directory: Path) -> None:
-    """Keep the service from starting until `unlock`, or until this process exits."""
-    if not _lock_descriptors and directory.is_dir():
-        _lock_descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
-        fcntl.flock(_lock_descriptors[0], fcntl.LOCK_EX)
-
-
-def unlock() -> None:
-    """Release the lock, also for the forks that share it."""
-    while _lock_descriptors:
-        fcntl.flock(_lock_descriptors[0], fcntl.LOCK_UN)
-        os.close(_lock_descriptors.pop())
-
-
 def before_up(directory: Path, owner: int | None) -> None:
-    """If the cluster is installed, put its supervisor under systemd and take the lock.
+    """If the cluster is installed, put its supervisor under systemd.
 
     `owner` is the PID of `up --owner`, whose exit would stop the cluster. An installed cluster
     cannot have one. Raises ClusterError.
@@ -123,9 +107,8 @@ def before_up(directory: Path, owner: int | None) -> None:
     require_root_only(directory)
     # `locked_by` returns the PID of a running supervisor. The service cannot be started if this
     # process holds the directory's lock already, because it would wait for that lock.
-    if not _lock_descriptors and run_dir.locked_by(directory / "run") is not None:
+    if not directory_lock.is_held(directory) and run_dir.locked_by(directory / "run") is not None:
         systemctl("start", unit_file.name)  # no effect if it is active
-    lock(directory)
 
 
 def start(spec: ClusterSpec, unit_file: Path) -> int:
@@ -142,7 +125,7 @@ def start(spec: ClusterSpec, unit_file: Path) -> int:
 def restart(spec: ClusterSpec, unit_file: Path) -> int:
     """Enable the service and start or replace its supervisor; return the pid."""
     systemctl("enable", unit_file.name)
-    unlock()  # the service takes the lock when it starts
+    directory_lock.release(spec.data_dir)  # the service takes the lock when it starts
     try:
         systemctl("restart", unit_file.name)  # unlike `start`, it does not wait for RestartSec
     except ClusterError as error:
@@ -211,13 +194,12 @@ def enter(directory: Path) -> None:
     if address := os.environ.pop("NOTIFY_SOCKET", ""):
         # A leading "@" stands for the zero byte that starts the name of an abstract socket.
         _notify_sockets.append("\0" + address[1:] if address.startswith("@") else address)
-    lock(directory)
+    directory_lock.acquire(directory, wait_s=math.inf)  # systemd has its own timeout
     os.environ.update(saved_environment(directory))
 
 
 def notify_started() -> None:
-    """In the service's process: notify systemd and `up` that the supervisor is running."""
-    unlock()
+    """In the service's process: notify systemd that the supervisor is running."""
     while _notify_sockets:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifier:
             notifier.sendto(b"READY=1", _notify_sockets.pop())

@@ -1,0 +1,100 @@
+"""Recognizes what is left of a data directory that has lost its cluster.json.
+
+`rm -rf` cannot delete mount points or the files of a rootless cluster's subordinate IDs, and
+services may write new files while it runs. Such *leftover files* may be deleted only if they are
+provably ours, because `--data-dir` may name any directory by mistake.
+"""
+
+import os
+import stat
+from fnmatch import fnmatch
+from pathlib import Path
+
+from .spec import CLUSTERS
+
+PURGED = "purged-by-pybernetes"
+"""The marker file of a data directory whose deletion has begun. It is deleted last."""
+
+ENTRIES = (
+    ".hidden-from-pods",
+    "added-nodes",
+    "api-servers",
+    "backup-credentials.json",
+    "backup-id",
+    "cluster.json.partial",
+    "images",
+    "kubeconfig",
+    "kubeconfig.partial",
+    "last-backup.json",
+    "logs",
+    "machine-*",
+    "machines.json",
+    "nodes",
+    "pki",
+    "proxy",
+    "registry-logins.json",
+    "run",
+    "store-[0-9]*",
+    "systemd-environment.json",
+)
+"""The patterns of a data directory's entries. Any other entry may be the user's."""
+
+SIGNATURES = (
+    ".hidden-from-pods",
+    "logs/node-[0-9]*.log",
+    "logs/store-[0-9]*.log",
+    "nodes/node-[0-9]*/.hidden-from-pods",
+    "nodes/node-[0-9]*/*volumes",
+    "nodes/node-[0-9]*/pods",
+    "pki/checked.json",
+    "run/launch.json",
+    "store-[0-9]*/member.json",
+)
+"""The patterns of paths that only a data directory has. Most of the ENTRIES are common names."""
+
+IRREPLACEABLE = ("pki/ca.key", "pki/*/ca.key", "store-[0-9]*/*")
+"""The patterns of the files from which the cluster could be repaired."""
+
+
+def are_ours(directory: Path) -> bool:
+    """Return whether a directory without cluster.json has only the files of a former cluster."""
+    if is_purged(directory):
+        return True
+    own_entries = entries(directory) if directory.is_dir() else []
+    if not own_entries or not all(map(_has_our_name, own_entries)):
+        return False
+    return _has_any(directory, SIGNATURES) or not any(map(_has_content, own_entries))
+
+
+def entries(directory: Path) -> list[Path]:
+    """Return a data directory's entries, except the directory of other clusters."""
+    return [entry for entry in directory.iterdir() if entry.name != CLUSTERS]
+
+
+def is_purged(directory: Path) -> bool:
+    """Return whether the deletion of a data directory has begun, and not finished."""
+    return os.path.exists(directory / PURGED)
+
+
+def have_irreplaceable_data(directory: Path) -> bool:
+    """Return whether a CA or the store's data is left, and nobody has asked to delete it."""
+    return not is_purged(directory) and _has_any(directory, IRREPLACEABLE)
+
+
+def _has_our_name(entry: Path) -> bool:
+    return any(fnmatch(entry.name, pattern) for pattern in ENTRIES)
+
+
+def _has_any(directory: Path, patterns: tuple[str, ...]) -> bool:
+    return any(any(directory.glob(pattern)) for pattern in patterns)
+
+
+def _has_content(path: Path) -> bool:
+    """Return whether a tree may have more than mount points: directories and empty files."""
+    try:
+        info = path.lstat()
+        if stat.S_ISDIR(info.st_mode):
+            return any(map(_has_content, path.iterdir()))
+    except (PermissionError, RecursionError):
+        return True
+    return info.st_size > 0

@@ -1,0 +1,68 @@
+"""What `up` does with a directory that has no cluster.json, or whose purge was interrupted."""
+
+import pytest
+
+from pybernetes.cluster.errors import ClusterError
+from pybernetes.cluster.leftover_files import PURGED
+from pybernetes.operations.purge import clear_deleted_cluster
+
+pytestmark = pytest.mark.invariant
+
+VOLUME = "nodes/node-1/local-volumes/pvc-1/rows"
+NEIGHBOUR = "clusters/dev/cluster.json"
+
+
+def create(directory, paths):
+    for name in paths:
+        path = directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("content")
+
+
+def files_in(directory):
+    return {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize(
+    "paths",
+    [
+        {VOLUME},
+        {"logs/node-1.log", "run/proxy.pid"},
+        {PURGED, "cluster.json", "pki/ca.key", "store-1/member.json", "notes.txt"},
+    ],
+)
+def test_the_rest_of_a_deleted_cluster_is_deleted_but_not_its_named_neighbours(tmp_path, paths):
+    create(tmp_path, {*paths, NEIGHBOUR})
+    clear_deleted_cluster(tmp_path)
+    assert files_in(tmp_path) == {NEIGHBOUR}
+
+
+def test_former_mount_points_are_deleted(tmp_path):
+    (tmp_path / "run/node-networks").mkdir(parents=True)
+    (tmp_path / "run/node-networks/node-1").touch()
+    clear_deleted_cluster(tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    "paths",
+    [
+        {"logs/app.log", "images/cat.png", "nodes/list.yaml"},
+        {VOLUME, "thesis.doc"},
+        {"pki/ca.key"},
+        {VOLUME, "cluster.json"},
+        {VOLUME, "restore.partial"},
+    ],
+)
+def test_files_that_may_be_the_users_stay(tmp_path, paths):
+    create(tmp_path, paths)
+    clear_deleted_cluster(tmp_path)
+    assert files_in(tmp_path) == paths
+
+
+@pytest.mark.parametrize("kept", ["pki/ca.key", "store-1/member.json"])
+def test_a_cluster_that_can_be_repaired_is_refused_and_stays(tmp_path, kept):
+    create(tmp_path, {VOLUME, kept})
+    with pytest.raises(ClusterError, match=r"cluster\.json is missing\. Put it back"):
+        clear_deleted_cluster(tmp_path)
+    assert files_in(tmp_path) == {VOLUME, kept}
