@@ -12,6 +12,7 @@ import shutil
 from typing import Final
 
 from pybernetes.engine.host import restrictions
+from pybernetes.formats import subordinate_ids
 from pybernetes.linux import apparmor, users
 from pybernetes.linux.rootless_network import failure as recorded_network_failure
 from pybernetes.machinery.host_restrictions import LIFTABLE, RESTART, THEN_RESTART, Restriction
@@ -20,7 +21,7 @@ from pybernetes.services.nodeagent.cgroups import delegation
 from . import preflight, rootless, run_dir
 from .spec import ClusterSpec
 
-ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
+ID_FILES: Final = (users.SUBUID, users.SUBGID)
 FIRST_ID: Final = 100_000
 ID_COUNT: Final = 65_536
 """The default start and size of a subordinate ID range, as useradd(8) assigns them."""
@@ -102,13 +103,9 @@ def subordinate_id_restriction() -> Restriction | None:
     """Return why the programs of a rootless cluster's images cannot switch users."""
     if (uid := os.geteuid()) == 0:
         return None
-    if not all(users.subordinate_ids(file, uid) for file in ID_FILES):
-        first = max(FIRST_ID, *map(_first_free_id, ID_FILES))
-        ids = f"{first}-{first + ID_COUNT - 1}"
-        return Restriction(
-            "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
-            f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$(id -un)"',
-        )
+    for file in ID_FILES:
+        if not users.subordinate_ids(file, users.Ids(uid, os.getegid())):
+            return _invalid_range(file, uid) or _missing_range()
     if not all(shutil.which(program) for program in ("newuidmap", "newgidmap")):
         is_debian = shutil.which("apt-get") is not None
         return Restriction(
@@ -118,13 +115,26 @@ def subordinate_id_restriction() -> Restriction | None:
     return None
 
 
-def _first_free_id(path: str) -> int:
-    """Return the ID after the highest range in a file with lines of `USER:FIRST:COUNT`."""
-    if not os.path.exists(path):
-        return 0
-    with open(path, errors="replace") as file:
-        ranges = re.findall(r":(\d+):(\d+)$", file.read(), re.MULTILINE)
-    return max((int(first) + int(count) for first, count in ranges), default=0)
+def _invalid_range(file: str, uid: int) -> Restriction | None:
+    text = users.read_subordinate_file(file)
+    ignored = subordinate_ids.first_ignored_line(text, users.names_of(uid))
+    if ignored is None:
+        return None
+    number, line = ignored
+    return Restriction(
+        f"line {number} of {file} is not valid ({line!a}), so images cannot switch users",
+        "change it to USER:FIRST:COUNT, without spaces or a carriage return",
+    )
+
+
+def _missing_range() -> Restriction:
+    texts = map(users.read_subordinate_file, ID_FILES)
+    first = max(FIRST_ID, *map(subordinate_ids.first_free_id, texts))
+    ids = f"{first}-{first + ID_COUNT - 1}"
+    return Restriction(
+        "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
+        f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$(id -un)"',
+    )
 
 
 def cgroup_restriction() -> Restriction | None:

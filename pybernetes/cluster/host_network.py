@@ -11,6 +11,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 
+from pybernetes.linux.files import read_host_text
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
 
@@ -46,7 +47,7 @@ def firewalls() -> list[str]:
         if (SYSTEMD_UNITS / f"invocation:{name}.service").is_symlink()
     ]
     with suppress(OSError):  # not installed
-        if re.search(r"(?mi)^ENABLED=\W?yes", UFW_SETTINGS.read_text()):
+        if re.search(r"(?mi)^ENABLED=\W?yes", read_host_text(UFW_SETTINGS)):
             names.append("ufw")
     return names
 

@@ -5,14 +5,16 @@ the network namespace, and the kernel releases them when the supervisor dies.
 """
 
 import ipaddress
-import re
 import socket
+import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.formats import resolv_conf
+from pybernetes.linux.files import read_host_text
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import RT_TABLE_MAIN, Netlink
 
@@ -171,10 +173,9 @@ def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Ne
         routed = [route.network for route in kernel.specific_routes()]
     for path in RESOLV_CONFS:
         with suppress(OSError):  # most hosts have only the first
-            servers = re.findall(rb"(?m)^nameserver\s+([\d.]+)", path.read_bytes())
-            for server in servers:
-                with suppress(ValueError):  # the beginning of an IPv6 address
-                    in_use.append(ipaddress.IPv4Network(server.decode()))
+            for server in resolv_conf.parse(read_host_text(path)).servers:
+                with suppress(ValueError):  # IPv6, or no address
+                    in_use.append(ipaddress.IPv4Network(ipaddress.IPv4Address(server)))
     in_use += [ipaddress.IPv4Network(gateway) for gateway, _ in _gateways()]
     return in_use, routed
 
@@ -286,8 +287,10 @@ def default_address() -> str:
 
 def _gateways() -> Iterator[tuple[ipaddress.IPv4Address, bool]]:
     """Yield each route's gateway (0.0.0.0 if it has none), and whether it is a default route."""
-    for line in Path("/proc/thread-self/net/route").read_text().splitlines()[1:]:
-        _, destination, gateway, *_ = line.split()
-        address = ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])  # little-endian hex
+    # The table is split as bytes, because the name of an interface need not be text.
+    lines = Path("/proc/thread-self/net/route").read_bytes().splitlines()
+    for route in lines[1:]:  # without any route, even the header may be missing
+        _, destination, gateway, *_ = route.split()
+        address = ipaddress.IPv4Address(int(gateway, 16).to_bytes(4, sys.byteorder))
         is_default = int(destination, 16) == 0
         yield address, is_default

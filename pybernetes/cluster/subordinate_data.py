@@ -23,13 +23,13 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     if owners is None:
         return None
     from pybernetes.engine.host import restrictions
-    from pybernetes.linux.users import subordinate_ids
+    from pybernetes.linux import users
 
     from .host_isolation import subordinate_id_restriction
 
-    first_uid, count = map(int, subordinate_ids("/etc/subuid", os.geteuid()) or (0, 0))
-    is_in_range = all(first_uid <= uid < first_uid + count for uid in owners - {os.geteuid()})
-    if count and is_in_range:  # the grant still fits, but the host may not let the user map it
+    granted = users.subordinate_ids(users.SUBUID, users.Ids(os.geteuid(), os.getegid()))
+    is_in_range = all(uid in granted for uid in owners - {os.geteuid()})
+    if granted and is_in_range:  # the grant still fits, but the host may not let the user map it
         obstacle = restrictions.restriction(network=False) or subordinate_id_restriction()
     else:
         obstacle = Restriction("their range is gone or has changed", SAME_RANGE)

@@ -5,6 +5,8 @@ import os
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from pybernetes.formats.proc_files import is_number
+
 FILE_BYTES_MAX = 10 << 20
 """The largest file that is read, so that an image cannot exhaust the node agent's memory."""
 
@@ -46,7 +48,7 @@ def read_group(path: str) -> list[GroupEntry]:
 
 def is_id(text: str) -> bool:
     """Return whether a user or group is given as a number, and not as a name."""
-    return text.isascii() and text.isdigit()
+    return is_number(text)
 
 
 def _read_rows(path: str, *, field_count: int) -> Iterator[list[str]]:
@@ -56,7 +58,7 @@ def _read_rows(path: str, *, field_count: int) -> Iterator[list[str]]:
     if os.path.getsize(path) > FILE_BYTES_MAX:
         text = f"{os.path.basename(path)} of the image has more than {FILE_BYTES_MAX >> 20} MiB"
         raise OSError(errno.EFBIG, text)
-    with open(path, encoding="utf-8", errors="replace") as file:
+    with open(path, encoding="utf-8", errors="replace", newline="\n") as file:
         for line in map(str.strip, file):
             if ":" in line and not line.startswith("#"):
                 padded = line + ":" * field_count

@@ -9,7 +9,7 @@ import re
 import signal
 from contextlib import suppress
 
-from pybernetes.linux.pids import read_proc_file, wait_until_gone
+from pybernetes.linux.pids import read_proc_file, read_status, wait_until_gone
 
 from .container import Container
 from .spec import Started
@@ -60,7 +60,7 @@ def ignores_stop_signal(container: Container) -> bool:
     started = container.started()
     if started is None:
         return False
-    status = _read_status(started.pid)
+    status = read_status(started.pid)
     if "NSpid" not in status:  # the process has exited, or the kernel does not say
         return False
     innermost_pid = status["NSpid"].split()[-1]
@@ -71,16 +71,6 @@ def ignores_stop_signal(container: Container) -> bool:
     if _catches_or_blocks(status, number_of(container.spec().stop_signal)):
         return False
     return not _may_wait_for_signals(started.pid)
-
-
-def _read_status(pid: int) -> dict[str, str]:
-    """Return the fields of /proc/PID/status; none if the process has exited."""
-    text = read_proc_file(pid, "status") or ""
-    fields = {}
-    for line in text.splitlines():
-        name, _, value = line.partition(":")
-        fields[name] = value.strip()
-    return fields
 
 
 def _catches_or_blocks(status: dict[str, str], signal_number: int) -> bool:

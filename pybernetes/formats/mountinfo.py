@@ -75,7 +75,7 @@ def _parse_line(line: bytes) -> Mounted | None:
         source=_unescape(source),
         root=_unescape(root.removesuffix(_DELETED_SUFFIX)),
         mount_options=os.fsdecode(mount_options),
-        tags=tuple(os.fsdecode(tag) for tag in tags),
+        tags=tuple(os.fsdecode(tag) for tag in tags if tag),  # gVisor prints an empty one
         id=int(mount_id),
         parent_id=int(parent_id),
         device=os.fsdecode(device),

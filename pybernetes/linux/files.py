@@ -76,13 +76,23 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool =
 def read_kernel_file(path: Path) -> str:
     """Read a file of /proc or /sys, in fewer system calls than `Path.read_text`. Raises OSError."""
     with open(path, "rb", buffering=0) as file:
-        return file.readall().decode()
+        return os.fsdecode(file.readall())
+
+
+def read_host_text(path: str | Path) -> str:
+    """Read a file of the host, such as /etc/hosts, whatever its encoding. Raises OSError.
+
+    Bytes that are not UTF-8 are replaced, so the text can be sent as JSON. Line ends stay as is.
+    """
+    with open(path, "rb", buffering=0) as file:
+        return file.readall().decode(errors="replace")
 
 
 def read_if_present(path: str) -> str:
-    """Return a short file's text; empty if this kernel lacks it, or hides it from this user."""
-    with suppress(FileNotFoundError, PermissionError):
-        return Path(path).read_text().strip()
+    """Return a short file's text; empty if this host lacks it, or hides it from this user."""
+    # `docker run --volume` leaves a directory in place of a missing file, such as /etc/machine-id.
+    with suppress(FileNotFoundError, PermissionError, IsADirectoryError):
+        return read_host_text(path).strip()
     return ""
 
 

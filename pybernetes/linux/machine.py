@@ -5,6 +5,8 @@ import sys
 from functools import cache
 from pathlib import Path
 
+from pybernetes.formats import proc_files
+
 from . import IS_LINUX
 from .files import read_kernel_file
 
@@ -12,29 +14,29 @@ PIDS_MAX_ON_MACOS = 99_999
 """Source: XNU bsd/sys/proc_internal.h, PID_MAX."""
 
 
-def meminfo() -> str:
-    """Return the memory counters, in the format of /proc/meminfo."""
+def meminfo() -> dict[str, int]:
+    """Return the memory counters in KiB, with the names of /proc/meminfo. Raises ValueError."""
     if IS_LINUX:
-        return read_kernel_file(Path("/proc/meminfo"))
+        sizes = proc_files.parse_sizes(read_kernel_file(Path("/proc/meminfo")))
+        if "MemTotal" not in sizes:  # as when lxcfs finds no memory controller
+            raise ValueError("/proc/meminfo has no valid line for MemTotal")
+        return sizes
     import psutil
 
     memory = psutil.virtual_memory()
     sizes = {"MemTotal": memory.total, "MemFree": memory.free, "MemAvailable": memory.available}
-    return "".join(f"{name}: {size >> 10} kB\n" for name, size in sizes.items())
+    return {name: size >> 10 for name, size in sizes.items()}
 
 
-def cpu_stat() -> str:
-    """Return the CPU times and the boot time, in the format of /proc/stat."""
+def cpu_stat() -> proc_files.CpuStat:
+    """Return the machine's CPU time and the time of its boot. Raises ValueError."""
     if IS_LINUX:
-        return read_kernel_file(Path("/proc/stat"))
+        return proc_files.parse_cpu_stat(read_kernel_file(Path("/proc/stat")))
     import psutil
 
     cpu = psutil.cpu_times()
-    ticks_per_s = os.sysconf("SC_CLK_TCK")
-    ticks = " ".join(
-        f"{seconds * ticks_per_s:.0f}" for seconds in (cpu.user, cpu.nice, cpu.system, cpu.idle)
-    )
-    return f"cpu {ticks} 0\nbtime {psutil.boot_time():.0f}\n"
+    busy_ticks = round((cpu.user + cpu.nice + cpu.system) * os.sysconf("SC_CLK_TCK"))
+    return proc_files.CpuStat(busy_ticks=busy_ticks, booted_at_s=round(psutil.boot_time()))
 
 
 def pid_usage() -> tuple[int, int | None]:
@@ -72,4 +74,4 @@ def boot_id() -> str:
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except (FileNotFoundError, PermissionError):
-        return cpu_stat().partition("\nbtime ")[2].split()[0]
+        return str(cpu_stat().booted_at_s)

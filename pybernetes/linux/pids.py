@@ -9,7 +9,9 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final
+from typing import Final, Literal
+
+from pybernetes.formats import proc_files
 
 from . import IS_LINUX
 
@@ -17,11 +19,9 @@ PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
 POLL_INTERVAL_MS_MAX: Final = 200
 """Without pidfds, how late the exit of a process that is not a child may be noticed."""
-_START_TIME_INDEX: Final = 18
-"""The index of `starttime` among the fields of /proc/PID/stat that follow the state."""
 
 
-def read_proc_file(pid: int, name: str) -> str | None:
+def read_proc_file(pid: int | Literal["self"], name: str) -> str | None:
     """Read a file of /proc/PID, such as `stat`; None if the process is gone or access is denied.
 
     Files such as `smaps_rollup` need ptrace permission, which setuid programs deny.
@@ -33,6 +33,23 @@ def read_proc_file(pid: int, name: str) -> str | None:
         return None
 
 
+def read_stat(pid: int, thread: int | None = None) -> proc_files.Stat | None:
+    """Return the `stat` of a process, or of one of its threads; None if that is gone."""
+    name = "stat" if thread is None else f"task/{thread}/stat"
+    return proc_files.parse_stat(read_proc_file(pid, name) or "")
+
+
+def read_status(pid: int | Literal["self"], thread: int | None = None) -> dict[str, str]:
+    """Return the `status` of a process, or of one of its threads; empty if that is gone."""
+    name = "status" if thread is None else f"task/{thread}/status"
+    return proc_files.parse_status(read_proc_file(pid, name) or "")
+
+
+def read_cgroups(pid: int | Literal["self"]) -> dict[str, str]:
+    """Return a process's cgroup for each controller, and for `proc_files.CGROUP_V2`."""
+    return proc_files.parse_cgroups(read_proc_file(pid, "cgroup") or "")
+
+
 def start_time(pid: int) -> str | None:
     """Return the kernel's start time of a process, in ticks since boot; None if it has exited.
 
@@ -41,12 +58,8 @@ def start_time(pid: int) -> str | None:
     if not IS_LINUX:
         identity, _ = _identity_and_state(pid)
         return identity
-    stat = read_proc_file(pid, "stat")
-    if stat is None:
-        return None
-    # The format is `PID (NAME) STATE ...`, and NAME may contain anything. State Z is a zombie.
-    state, *rest = stat.rpartition(")")[2].split()
-    return None if state == "Z" else rest[_START_TIME_INDEX]
+    stat = read_stat(pid)
+    return None if stat is None or stat.state == "Z" else str(stat.start_ticks)
 
 
 def thread_states(pid: int) -> set[str]:
@@ -56,10 +69,10 @@ def thread_states(pid: int) -> set[str]:
         return {state} if state else set()
     try:
         threads = os.listdir(f"/proc/{pid}/task")
-    except (FileNotFoundError, ProcessLookupError):
+    except (FileNotFoundError, ProcessLookupError, PermissionError):  # the last with `hidepid`
         return set()
-    stats = (read_proc_file(pid, f"task/{thread}/stat") for thread in threads)
-    return {stat.rpartition(")")[2].split()[0] for stat in stats if stat}
+    stats = (read_stat(pid, int(thread)) for thread in threads)
+    return {stat.state for stat in stats if stat}
 
 
 def _identity_and_state(pid: int) -> tuple[str | None, str]:

@@ -5,14 +5,11 @@ import os
 from functools import cache
 from pathlib import Path
 
+from pybernetes.formats import proc_files
+
 from . import IS_LINUX
 from .libc import libc
 from .prctl import set_name
-
-# Indices of /proc/PID/stat fields, counted after the command name. Source: proc(5).
-_ARG_START = 45
-_ARG_END = 46
-_ENV_END = 48
 
 
 def set_process_title(name: str, command: str) -> None:
@@ -47,16 +44,18 @@ def _argument_memory() -> tuple[int, int, int] | None:
     The result is cached, and forks inherit it. It could be wrong if it were computed again, because
     a title changes the length of /proc/self/cmdline.
     """
-    fields = _read("stat").rpartition(b")")[2].split()
-    start = int(fields[_ARG_START])
-    args_end = int(fields[_ARG_END])
-    env_end = int(fields[_ENV_END])
+    stat = proc_files.parse_stat(os.fsdecode(_read("stat")))
+    if stat is None:
+        return None
+    start = stat.arguments_start
+    args_end = stat.arguments_end
+    env_end = stat.environment_end
     if not start:  # gVisor reports zeros; the C library points to the first argument
         start = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value
         args_end = start + len(_read("cmdline"))
         env_end = args_end + len(_read("environ"))
     # The addresses are trusted only if they are on the stack, since they will be written to.
-    for line in _read("maps").splitlines():
+    for line in _read("maps").split(b"\n"):
         if line.endswith(b" [stack]"):
             low, high = (int(address, 16) for address in line.split()[0].split(b"-"))
             if low <= start < args_end <= env_end <= high:

@@ -55,17 +55,17 @@ def _drop_pages() -> None:
 
     Writable mappings stay, as do read-only ones that were modified when they were loaded.
     """
-    with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
-        addresses = ""
+    with open("/proc/self/smaps", "rb") as smaps:  # read line by line, because the file is large
+        addresses = b""
         is_read_only_file = False
         for line in smaps:
             name, value, *rest = line.split(maxsplit=5)
-            if not name.endswith(":"):  # a mapping's first line: ADDRESSES PERMISSIONS ... PATH
+            if not name.endswith(b":"):  # a mapping's first line: ADDRESSES PERMISSIONS ... PATH
                 addresses = name
-                is_read_only_file = "w" not in value and rest[-1].startswith("/")
-            elif name == "Anonymous:" and value == "0" and is_read_only_file:
+                is_read_only_file = b"w" not in value and rest[-1].startswith(b"/")
+            elif name == b"Anonymous:" and value == b"0" and is_read_only_file:
                 # "Anonymous: 0 kB" means that no page of the mapping has been modified.
-                start, end = (int(address, 16) for address in addresses.split("-"))
+                start, end = (int(address, 16) for address in addresses.split(b"-"))
                 libc.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _MADV_DONTNEED)
 
 

@@ -3,15 +3,19 @@
 import os
 import pwd
 import socket
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
+
+from pybernetes.formats import proc_files
 
 from . import namespaces
 from .libc import libc
 
 ID_MAX = (1 << 32) - 2
 """The highest UID or GID; the next one is -1, which system calls take for "unchanged"."""
+SUBUID = "/etc/subuid"
+SUBGID = "/etc/subgid"
+"""Like SUBUID, this file is keyed by user, not by group."""
 _STDERR = 2
 
 
@@ -48,10 +52,9 @@ def enter_own() -> None:
 
 def _map_subordinate_ids(pid: int, user: Ids) -> bool:
     """Write both ID maps of a process; return whether that worked."""
-    if not map_ids("newuidmap", pid, user.uid, subordinate_ids("/etc/subuid", user.uid)):
+    if not map_ids("newuidmap", pid, user.uid, subordinate_ids(SUBUID, user)):
         return False
-    # Like /etc/subuid, /etc/subgid is keyed by user, not by group.
-    return map_ids("newgidmap", pid, user.gid, subordinate_ids("/etc/subgid", user.uid))
+    return map_ids("newgidmap", pid, user.gid, subordinate_ids(SUBGID, user))
 
 
 def last_ids(pid: int | str = "self") -> Ids:
@@ -61,8 +64,8 @@ def last_ids(pid: int | str = "self") -> Ids:
 
 def _last_id(map_path: str) -> int:
     with open(map_path) as file:
-        ranges = [line.split() for line in file]
-    return max(int(first) + int(count) - 1 for first, _outer_first, count in ranges)
+        ranges = proc_files.parse_id_map(file.read())
+    return max(mapped.first + mapped.length - 1 for mapped in ranges)
 
 
 def set_owner(uid: int) -> None:
@@ -78,28 +81,43 @@ def may_set_groups() -> bool:
     return True  # gVisor has no such setting
 
 
-def subordinate_ids(path: str, uid: int) -> list[str] | None:
-    """Return the start and count of a user's subordinate IDs; None if there are none."""
+def subordinate_ids(path: str, user: Ids) -> range:
+    """Return the range that a user's namespaces map, of SUBUID or SUBGID; empty if there is none.
+
+    Of several ranges it is the first, so that a new one does not change the owners of stored files.
+    A range with the user's own ID, as LXD's guides add, cannot be mapped beside that ID.
+    """
+    from pybernetes.formats.subordinate_ids import ranges_of  # the shim seldom needs `re`
+
+    own_id = user.uid if path == SUBUID else user.gid
+    ranges = ranges_of(read_subordinate_file(path), names_of(user.uid))
+    return next((ids for ids in ranges if own_id not in ids), range(0))
+
+
+def read_subordinate_file(path: str) -> str:
+    """Return the text of SUBUID or SUBGID; empty if this user cannot read it."""
+    with suppress(FileNotFoundError, PermissionError, IsADirectoryError), open(path, "rb") as file:
+        return os.fsdecode(file.read())
+    return ""
+
+
+def names_of(uid: int) -> set[str]:
+    """Return what can stand for a user in SUBUID and SUBGID."""
     names = {str(uid)}
     with suppress(KeyError):
         names.add(pwd.getpwuid(uid).pw_name)
-    with suppress(FileNotFoundError), open(path) as file:
-        for line in file:
-            name, _, id_range = line.strip().partition(":")
-            if name in names:
-                return id_range.split(":")
-    return None
+    return names
 
 
-def map_ids(program: str, pid: int, own_id: int, start_and_count: Sequence[str] | None) -> bool:
+def map_ids(program: str, pid: int, own_id: int, subordinate: range) -> bool:
     """Run newuidmap or newgidmap: root becomes `own_id`, and the rest a subordinate range."""
-    if start_and_count is None:
+    if not subordinate:
         return False
     dev_null = os.open("/dev/null", os.O_WRONLY)
     discard_errors = [(os.POSIX_SPAWN_DUP2, dev_null, _STDERR)]
     # A range is its first ID inside, its first ID outside, and its length.
     root_range = ["0", str(own_id), "1"]
-    subordinate_range = ["1", *start_and_count]
+    subordinate_range = ["1", str(subordinate.start), str(len(subordinate))]
     argv = [program, str(pid), *root_range, *subordinate_range]
     environment = {"PATH": "/usr/bin:/bin"}
     try:

@@ -123,7 +123,7 @@ def run(
     Raises ClusterError with the command's message.
     """
     with subprocess.Popen(
-        [*command, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [*command, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, errors="replace"
     ) as process:
         try:
             meanwhile()

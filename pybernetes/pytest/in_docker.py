@@ -25,7 +25,7 @@ def _command(container: str, *arguments: str) -> list[str]:
 def settle(container: str, timeout_s: float) -> None:
     """Block until no work is pending. Raises AssertionError."""
     command = _command(container, "settle", str(timeout_s))
-    result = subprocess.run(command, input="", capture_output=True, text=True, check=False)
+    result = subprocess.run(command, input="", capture_output=True, errors="replace", check=False)
     if result.returncode != 0:
         raise AssertionError(result.stderr.strip())
 

@@ -362,7 +362,7 @@ class Namespace(Generic[C]):
             (program, *arguments),
             input=stdin,
             capture_output=True,
-            text=True,
+            errors="replace",
             env={**env, "KUBECONFIG": str(self.kubeconfig)},
             timeout=timeout_s,
             check=False,

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from pybernetes.formats.proc_files import parse_stat
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.pids import tree_cpu_ticks
 
@@ -24,14 +25,10 @@ from . import reaper
 READ_BYTES = 65_536
 START_S = 60.0
 """How long the reaper may take to start the program, or to kill its descendants."""
-RESTING = (b"S", b"I", b"Z", b"X")
+RESTING = ("S", "I", "Z", "X")
 """The thread states of proc(5) in which a thread neither runs nor waits for a CPU or a disk."""
 PYTHON = (sys.executable, "-I", "-S")
 """The interpreter for the reaper, which ignores PYTHON* variables and site-packages."""
-# The positions of fields in /proc/PID/stat, counted after the command's name.
-_STAT_STATE = 0
-_STAT_USER_TICKS = 11
-_STAT_SYSTEM_TICKS = 12
 
 
 class Reaper(NamedTuple):
@@ -125,10 +122,9 @@ class Process:
         pids = [self._reaper.pid, self.pid]
         for pid in pids:  # the loop appends children, and so walks the whole process tree
             for thread in reaper.threads(pid):
-                _, _, after_name = reaper.read(f"{thread}/stat").rpartition(b")")
-                if fields := after_name.split():
-                    has_work |= fields[_STAT_STATE] not in RESTING
-                    ticks += int(fields[_STAT_USER_TICKS]) + int(fields[_STAT_SYSTEM_TICKS])
+                if stat := parse_stat(os.fsdecode(reaper.read(f"{thread}/stat"))):
+                    has_work |= stat.state not in RESTING
+                    ticks += stat.cpu_ticks
                 pids += [child for child in reaper.children(thread) if child not in pids]
         return has_work, ticks
 

@@ -10,6 +10,7 @@ from pybernetes import own_process
 from pybernetes.linux import apparmor, namespaces
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import is_gvisor
+from pybernetes.linux.pids import read_status
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -59,7 +60,7 @@ def explain(probe_result: int) -> Restriction | None:
 
 
 def _has_seccomp_filter() -> bool:
-    return "Seccomp:\t2" in read_if_present("/proc/self/status")  # 2 is SECCOMP_MODE_FILTER
+    return read_status("self").get("Seccomp") == "2"  # 2 is SECCOMP_MODE_FILTER
 
 
 def _is_due_to_apparmor(probe_result: int) -> bool:

@@ -15,7 +15,7 @@ def run_program(command: Sequence[str], *, activity: str, close_fds: bool = True
     `activity`, such as "unpacking", describes a program that fails without a message.
     """
     result = subprocess.run(
-        command, capture_output=True, text=True, check=False, close_fds=close_fds
+        command, capture_output=True, errors="replace", check=False, close_fds=close_fds
     )
     if result.returncode != 0:
         raise ImageError(result.stderr.strip() or f"{activity} ended with {result.returncode}")

@@ -209,6 +209,8 @@ def systemctl(*arguments: str) -> None:
     """Run systemctl. Raises ClusterError with its message."""
     import subprocess
 
-    result = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        ["systemctl", *arguments], capture_output=True, errors="replace", check=False
+    )
     if result.returncode != 0:
         raise ClusterError(f"systemctl {' '.join(arguments)}: {result.stderr.strip()}")

@@ -106,9 +106,8 @@ def slowdown() -> float:
 
 def _free_bytes() -> int:
     """Return the available memory, capped by the limit of this cgroup."""
-    available = next(line for line in meminfo().splitlines() if line.startswith("MemAvailable"))
-    free_kib = int(available.split()[1])
-    free = free_kib * 1024
+    sizes_kib = meminfo()
+    free = sizes_kib.get("MemAvailable", sizes_kib["MemTotal"]) * 1024
     limit = Path("/sys/fs/cgroup/memory.max")
     text = limit.read_text().strip() if limit.exists() else ""
     return min(free, int(text)) if text.isdecimal() else free

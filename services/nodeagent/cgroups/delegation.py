@@ -14,7 +14,9 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.engine.host.user_namespace import host_ids
+from pybernetes.formats.proc_files import CGROUP_V2
 from pybernetes.linux.machine import is_gvisor
+from pybernetes.linux.pids import read_cgroups
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -30,12 +32,7 @@ _SCOPE: Final = re.compile(rf"(?P<scope>.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LE
 
 def own_cgroup() -> str:
     """Return the cgroup v2 of this process; empty if there is none."""
-    try:
-        text = Path("/proc/self/cgroup").read_text()
-    except FileNotFoundError:
-        return ""
-    _, _, path = f"\n{text}".partition("\n0::")  # cgroup v2 has the last line, `0::PATH`
-    return path.strip()
+    return read_cgroups("self").get(CGROUP_V2, "")
 
 
 def own_scope() -> str:

@@ -16,8 +16,10 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from pybernetes.formats.mountinfo import Mounted
+from pybernetes.formats.proc_files import CGROUP_V2
 from pybernetes.linux.files import read_kernel_file
-from pybernetes.linux.pids import read_proc_file
+from pybernetes.linux.mounting import is_below
+from pybernetes.linux.pids import read_cgroups
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.resources.files import (
@@ -32,7 +34,7 @@ from ..core.resources.files import (
 )
 from ..core.resources.groups import Values
 from ..core.resources.psi import KINDS, Stalls, stalls_of
-from .delegation import LEAF, missing_controllers
+from .delegation import LEAF, MOUNT, missing_controllers
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 CONTROLLERS: Final = ("memory", "cpu", "cpuacct", "pids", "hugetlb")
@@ -200,11 +202,8 @@ class V2:
         return str(_cgroup_dir(self._mount, group) / "memory.events")
 
     def of(self, pid: int) -> str:
-        for line in (read_proc_file(pid, "cgroup") or "").splitlines():
-            hierarchy_id, _, path = line.split(":", 2)
-            if hierarchy_id == "0":  # the line of cgroup v2 is `0::/path`
-                return _relative(self._mount, path)
-        return ""
+        path = read_cgroups(pid).get(CGROUP_V2)
+        return _relative(self._mount, path) if path else ""
 
 
 class V1:
@@ -282,11 +281,9 @@ class V1:
         return str(_cgroup_dir(self._mounts["memory"], group) / "memory.oom_control")
 
     def of(self, pid: int) -> str:
-        for line in (read_proc_file(pid, "cgroup") or "").splitlines():
-            _, controllers, path = line.split(":", 2)
-            if "cpuacct" in controllers.split(",") and "cpuacct" in self._mounts:
-                return _relative(self._mounts["cpuacct"], path)
-        return ""
+        path = read_cgroups(pid).get("cpuacct")
+        mount = self._mounts.get("cpuacct")
+        return _relative(mount, path) if path and mount else ""
 
     def _distinct_mounts(self) -> Iterable[Mount]:
         return {mount.path: mount for mount in self._mounts.values()}.values()
@@ -296,9 +293,12 @@ def find(host_mounts: Iterable[Mounted]) -> Hierarchy:
     """Find the cgroup hierarchy among the host's mounts. Raises Unavailable."""
     v1_mounts: dict[str, Mount] = {}
     v2_mount: Mount | None = None
-    for mounted in host_mounts:
+    # Later mounts win. Other programs mount cgroups for themselves, so the usual place comes last.
+    for mounted in sorted(host_mounts, key=lambda mounted: is_below(mounted.path, str(MOUNT))):
         if mounted.type == "cgroup2":
-            v2_mount = v2_mount or Mount(Path(mounted.path), mounted.root)
+            is_subtree = v2_mount is not None and v2_mount.path in Path(mounted.path).parents
+            if not is_subtree:
+                v2_mount = Mount(Path(mounted.path), mounted.root)
         elif mounted.type == "cgroup":
             names = (name for name in mounted.options.split(",") if name not in ("rw", "ro"))
             v1_mounts |= {name: Mount(Path(mounted.path), mounted.root) for name in names}

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.contracts import node_agents, node_size
+from pybernetes.formats import os_release, proc_files
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.machine import boot_id, meminfo
 
@@ -17,8 +18,8 @@ from ..core.node.settings import Settings
 
 HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 UID_MAP: Final = "/proc/self/uid_map"
-HOST_UID_MAP: Final = ["0", "0", "4294967295"]
-"""The fields of `UID_MAP` outside any user namespace: every UID maps to itself."""
+HOST_UID_MAP: Final = [proc_files.IdRange(first=0, outer_first=0, length=4294967295)]
+"""The ranges of `UID_MAP` outside any user namespace: every UID maps to itself."""
 REBOOTED: Final = "rebooted"
 """The file whose modification time identifies the last boot after `pybernetes node stop`."""
 
@@ -31,6 +32,7 @@ def measure(config: Config) -> Machine:
     memory = memory_of(meminfo())
     disk = shutil.disk_usage(config.data_dir if config.data_dir.exists() else "/")
     machine_id = read_if_present("/etc/machine-id")
+    uid_map = proc_files.parse_id_map(read_if_present(UID_MAP))
     return Machine(
         # --node-cpu and --node-memory override the host's values. They are 0 if not set.
         cpus=node_size.cpu_milli(config.node_cpu) / 1000 or os.cpu_count() or 1,
@@ -38,12 +40,12 @@ def measure(config: Config) -> Machine:
         swap_kib=memory.swap_kib,
         disk_bytes=disk.total,
         kernel=platform.release(),
-        os_image=_os_release().get("PRETTY_NAME", platform.system()),
+        os_image=_os_image(),
         machine_id=machine_id,
         system_uuid=read_if_present("/sys/class/dmi/id/product_uuid") or machine_id,
         boot_id=_node_boot_id(config.data_dir),
         architecture=platform.machine(),
-        is_in_user_namespace=read_if_present(UID_MAP).split() not in ([], HOST_UID_MAP),
+        is_in_user_namespace=uid_map not in ([], HOST_UID_MAP),
         huge_pages=_huge_pages(),
     )
 
@@ -77,8 +79,6 @@ def allocatable_of(config: Config, settings: Settings) -> Mapping[str, str]:
     return capacity_of(measure(config), settings).allocatable
 
 
-def _os_release() -> dict[str, str]:
-    try:
-        return platform.freedesktop_os_release()
-    except OSError:
-        return {}
+def _os_image() -> str:
+    text = read_if_present("/etc/os-release") or read_if_present("/usr/lib/os-release")
+    return os_release.pretty_name(text) or platform.system()

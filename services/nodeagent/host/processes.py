@@ -9,7 +9,6 @@ Each thread gets its own SIGSTOP: a stopped tracer cannot pass one on to the oth
 """
 
 import os
-import re
 import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -19,9 +18,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from pybernetes.formats.proc_files import printable
 from pybernetes.linux.files import names_in, replace_file
 from pybernetes.linux.libc import checked, libc
-from pybernetes.linux.pids import read_proc_file, start_time
+from pybernetes.linux.pids import read_status, start_time
 
 SETTLE_S: Final = 20.0
 """How long to wait for system calls in progress, such as fsync."""
@@ -31,9 +31,6 @@ POLL_S: Final = 0.002
 TGKILL: Final = {"x86_64": 234, "aarch64": 131, "riscv64": 131, "ppc64le": 250, "s390x": 241}
 """The number of tgkill(2), which signals one thread. Older C libraries have no function for it."""
 
-_STATUS_FIELDS: Final = re.compile(
-    r"\n(Name|State|PPid|TracerPid|VmSize|VmRSS|voluntary_ctxt_switches):\t(.*)"
-)
 
 Stopped = dict[int, str]
 """The start times of stopped processes by pid, in the order in which they were stopped."""
@@ -230,15 +227,14 @@ def _scan_threads(roots: Collection[int], namespaces: Collection[str]) -> Thread
 
 
 def _read_thread(pid: int, tid: int) -> Thread | None:
-    if not (text := read_proc_file(pid, f"task/{tid}/status")):
+    if not (status := read_status(pid, tid)):
         return None
-    status = dict(_STATUS_FIELDS.findall(f"\n{text}"))
     # Both a zombie (Z) and a thread that has released its memory count as dead (X).
     state = status["State"][0].replace("Z", "X") if "VmSize" in status else "X"
     memory = status.get("VmSize", ""), status.get("VmRSS", "")
     sleeps = int(status.get("voluntary_ctxt_switches", 0))  # not in gVisor
     return Thread(
-        name=status["Name"],
+        name=printable(status["Name"]),
         pid=pid,
         parent=int(status["PPid"]),
         tracer=int(status["TracerPid"]),

@@ -122,5 +122,4 @@ def _block_devices() -> dict[str, str]:
 
 
 def _booted_at() -> datetime:
-    btime = next(line for line in cpu_stat().splitlines() if line.startswith("btime "))
-    return datetime.fromtimestamp(int(btime.split()[1]), UTC)
+    return datetime.fromtimestamp(cpu_stat().booted_at_s, UTC)

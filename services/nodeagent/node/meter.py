@@ -17,8 +17,9 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
+from pybernetes.formats import proc_files
 from pybernetes.linux.machine import cpu_stat, meminfo
-from pybernetes.linux.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file, read_stat
 from pybernetes.primitives.dataclass import dataclass
 
 from ..cgroups.pods import PodGroups
@@ -32,11 +33,8 @@ from ..core.node.usage import (
     accumulated_cpu_s,
     children_by_parent,
     nanocores,
-    node_cpu_ticks,
     node_memory_bytes,
-    process_of,
     process_tree,
-    proportional_bytes,
 )
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.resources.files import Usage, total
@@ -157,7 +155,7 @@ class Meter:
     def _node_cpu_s(self, cpu_s: Mapping[Run, float]) -> float:
         """Return the node's cumulative CPU time, given the CPU time of each run."""
         if not self._cgroups.size.cpu_milli:
-            return node_cpu_ticks(cpu_stat()) / TICKS_PER_S
+            return cpu_stat().busy_ticks / TICKS_PER_S
         pods = self.cgroup_usage()
         return pods.cpu_ns / NANOS if pods else accumulated_cpu_s(self._latest_reading, cpu_s)
 
@@ -212,13 +210,13 @@ def _usage_of_trees(
 
 def _processes() -> Iterator[tuple[int, Process]]:
     for pid in map(int, filter(str.isdigit, os.listdir(PROC))):
-        if (stat := read_proc_file(pid, "stat")) is not None:
-            yield pid, process_of(stat)
+        if stat := read_stat(pid):
+            yield pid, Process(parent=stat.parent, ticks=stat.cpu_ticks + stat.children_cpu_ticks)
 
 
 def _memory_bytes(pid: int) -> int:
     """Return a process's PSS, or its RSS if it is a setuid program that denies access."""
     if (rollup := read_proc_file(pid, "smaps_rollup")) is not None:
-        return proportional_bytes(rollup)
+        return proc_files.parse_sizes(rollup).get("Pss", 0) << 10
     resident_pages = (read_proc_file(pid, "statm") or "0 0").split()[1]
     return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")

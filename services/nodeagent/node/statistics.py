@@ -21,7 +21,7 @@ from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.node.stats import NetworkStats, NodeStats, PodStats, Summary
 from ..core.node.usage import NANOS, Run
-from ..core.resources.files import Usage, numbers, total
+from ..core.resources.files import Usage, total
 from ..core.resources.psi import KINDS, stalls_of
 from ..core.resources.storage import SHARED, Disk, DiskUsage, Storage
 from ..core.resources.summary import Container, Node, PodMeasurements, node_stats, pod_stats
@@ -194,11 +194,10 @@ class Statistics:
 
     @cached_property
     def _booted_at(self) -> datetime:
-        return datetime.fromtimestamp(numbers(machine.cpu_stat())["btime"], UTC)
+        return datetime.fromtimestamp(machine.cpu_stat().booted_at_s, UTC)
 
     def _read_node(self, summed_containers: Usage | None) -> Node:
         """Read the node's counters; `summed_containers` stands in for a missing cgroup."""
-        meminfo = machine.meminfo().splitlines()
         pids, pids_max = machine.pid_usage()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
@@ -209,7 +208,7 @@ class Statistics:
         return Node(
             name=self._config.node_name,
             booted_at=self._booted_at,
-            meminfo={line.partition(":")[0]: int(line.split()[1]) for line in meminfo},
+            meminfo=machine.meminfo(),
             pids=pids,
             pids_max=pids_max,
             disk=disk_of(data_dir),

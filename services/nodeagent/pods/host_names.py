@@ -4,6 +4,7 @@ from pathlib import Path
 from socket import gethostname
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.linux.files import read_host_text
 
 from ..config import Config
 from ..core.pods import hosts
@@ -21,7 +22,7 @@ def hostname(pod: Pod, config: Config, runtime: ContainerRuntime) -> str:
 
 def hosts_file(pod: Pod, ip: str, config: Config, runtime: ContainerRuntime) -> str:
     """Return a pod's /etc/hosts."""
-    node_hosts = HOSTS.read_text() if pod.spec.host_network else ""
+    node_hosts = read_host_text(HOSTS) if pod.spec.host_network else ""
     if pod.spec.host_network and _names_node(runtime):
         node_hosts = hosts.with_node_names(
             node_hosts,

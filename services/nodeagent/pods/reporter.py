@@ -8,12 +8,12 @@ access to the container runtime, the cgroups and the Event recorder.
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
 import msgspec
 
 from pybernetes.api.core_v1 import ContainerUser, LinuxContainerUser, Node, Pod, PodStatus
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.linux.pids import read_status
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 
@@ -173,12 +173,9 @@ def users(
 
 def _read_user(pid: int) -> ContainerUser | None:
     """Return the user and groups of a process; None if it has exited."""
-    try:
-        text = Path(f"/proc/{pid}/status").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    if not (status := read_status(pid)):
         return None
-    parts = [line.partition(":") for line in text.splitlines()]
-    columns_by_name = {name: rest.split() for name, _, rest in parts}
+    columns_by_name = {name: value.split() for name, value in status.items()}
     return ContainerUser(
         linux=LinuxContainerUser(
             uid=int(columns_by_name["Uid"][EFFECTIVE_ID_COLUMN]),

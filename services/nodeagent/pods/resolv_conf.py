@@ -3,10 +3,11 @@
 from pathlib import Path
 from typing import Final
 
+from pybernetes.formats.resolv_conf import Resolver, parse
+from pybernetes.linux.files import read_host_text
 from pybernetes.logs import get_logger
 
 from ..boundaries import raise_if_exhausted
-from ..core.pods.resolver import Resolver, parse
 
 STUB: Final = "127.0.0.53"
 """The stub resolver of systemd-resolved, unreachable from a pod's network namespace."""
@@ -23,9 +24,9 @@ def read(path: Path, upstream: Path = UPSTREAM_RESOLV_CONF) -> Resolver:
     run out of descriptors or memory.
     """
     try:
-        resolver = parse(path.read_text(errors="replace"))
+        resolver = parse(read_host_text(path))
         is_stub = resolver.servers == (STUB,) and upstream.exists()
-        return parse(upstream.read_text()) if is_stub else resolver
+        return parse(read_host_text(upstream)) if is_stub else resolver
     except OSError as error:
         raise_if_exhausted(error)
         log.warning("no resolver settings", path=str(error.filename), why=error.strerror)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.linux.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file, read_stat
 
 from ..core.pods.probes import RELIST_S
 
@@ -60,6 +60,6 @@ def _thread_states(root: int) -> Iterator[str]:
 
 
 def _state(pid: int, thread: int) -> str:
-    """Return a thread's state letter, which follows its parenthesized name; X if it is gone."""
-    stat = read_proc_file(pid, f"task/{thread}/stat")
-    return stat.rpartition(")")[2].split()[0] if stat else "X"
+    """Return a thread's state letter; X if it is gone."""
+    stat = read_stat(pid, thread)
+    return stat.state if stat else "X"

@@ -44,7 +44,7 @@ class SandboxFiles:
         texts = (pod.resolv_conf, pod.hosts, f"{pod.hostname}\n")
         for name, text in zip(ETC, texts, strict=True):
             if text:
-                (directory / name).write_text(text)
+                (directory / name).write_text(text, "utf-8")
                 (directory / name).chmod(0o644)  # whatever the umask
         (directory / SANDBOX).write_bytes(orjson.dumps(asdict(pod)))
 

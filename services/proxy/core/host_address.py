@@ -14,7 +14,7 @@ def in_hosts_file(text: str) -> str:
 
     `docker run --add-host` writes such a line. Loopback and IPv6 addresses are skipped.
     """
-    for line in text.splitlines():
+    for line in text.split("\n"):
         words = line.partition("#")[0].split()
         with suppress(ValueError):  # IPv6
             if HOST_NAMES[0] in words and not IPv4Address(words[0]).is_loopback:

@@ -1,6 +1,6 @@
 """Chooses the DNS servers for an external name."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from . import wire
 
@@ -19,17 +19,10 @@ RESOLVERS_MAX = 3
 """The same limit as the C library. Source: resolv.conf(5), MAXNS."""
 
 
-def parse(text: str, own_addresses: Iterable[str]) -> tuple[str, ...]:
-    """Return the name servers of a resolv.conf, excluding this proxy's own addresses."""
-    excluded = set(own_addresses)
-    resolvers = []
-    for line in text.splitlines():
-        words = line.split()
-        if len(words) >= 2 and words[0] == "nameserver":
-            address = words[1]
-            if address not in excluded and address not in resolvers:
-                resolvers.append(address)
-    return tuple(resolvers[:RESOLVERS_MAX])
+def usable(servers: Iterable[str], own_addresses: Collection[str]) -> tuple[str, ...]:
+    """Return the servers of a resolv.conf to forward to, excluding this proxy's own addresses."""
+    others = (server for server in servers if server not in own_addresses)
+    return tuple(dict.fromkeys(others))[:RESOLVERS_MAX]
 
 
 def servers_for(forwarding: Forwarding, name: bytes) -> tuple[Server, ...]:

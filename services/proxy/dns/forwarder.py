@@ -15,6 +15,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pybernetes.formats import resolv_conf
+from pybernetes.linux.files import read_host_text
 from pybernetes.logs import get_logger
 
 from ..core import resolvers, wire
@@ -71,9 +73,7 @@ class Resolvers:
             status = self._path.stat()
             file_version = (status.st_mtime_ns, status.st_ino)
             if file_version != self._file_version:
-                self._addresses = resolvers.parse(
-                    self._path.read_text("utf-8"), self._own_addresses
-                )
+                self._addresses = resolvers.usable(self._read_servers(), self._own_addresses)
                 self._file_version = file_version
                 log.info("resolvers", addresses=",".join(self._addresses), path=str(self._path))
         except OSError as error:
@@ -82,6 +82,25 @@ class Resolvers:
             self._addresses = ()
             self._file_version = None
         return [(address, self._port) for address in self._addresses]
+
+    def _read_servers(self) -> list[str]:
+        """Return the file's servers. Like the C library, skip what is not an IP address."""
+        servers = []
+        for line, server in resolv_conf.servers_by_line(read_host_text(self._path)).items():
+            if _is_address(server):
+                servers.append(server)
+            else:
+                log.warning("not an IP address", path=str(self._path), line=line, server=server)
+        return servers
+
+
+def _is_address(server: str) -> bool:
+    without_interface = server.partition("%")[0]  # that interface may appear later
+    try:
+        socket.getaddrinfo(without_interface.encode(), None, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        return False
+    return True
 
 
 class Forwarder:

@@ -27,6 +27,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.linux.files import read_host_text
 from pybernetes.linux.rootless_network import relocate_subnet
 from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
@@ -317,7 +318,7 @@ class Follower:
 def _read_host_address() -> str:
     """Return the address of host.docker.internal in /etc/hosts, or ""."""
     try:
-        return host_address.in_hosts_file(HOSTS_FILE.read_text(errors="replace"))
+        return host_address.in_hosts_file(read_host_text(HOSTS_FILE))
     except OSError as error:
         log.warning("cannot read the hosts file", error=str(error))
         return ""

@@ -2,11 +2,11 @@
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pybernetes.linux.machine import meminfo
 from pybernetes.pytest import Clusters
 from pybernetes.services.nodeagent.core.node.report import memory_of
 from tests.support.local_cluster import LocalCluster
@@ -25,7 +25,7 @@ def small_node(
 ) -> Iterator[LocalCluster]:
     """A single-node cluster that reserves nearly all memory for the system."""
     require("root")
-    total_kib = memory_of(Path("/proc/meminfo").read_text()).total_kib
+    total_kib = memory_of(meminfo()).total_kib
     settings = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",

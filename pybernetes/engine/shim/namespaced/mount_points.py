@@ -92,7 +92,7 @@ def replace_file(path: str, text: str) -> None:
     path = f"{directory}/{os.path.basename(path)}"
     if os.path.lexists(path):
         os.unlink(path)
-    with open(path, "w") as file:
+    with open(path, "w", encoding="utf-8") as file:
         file.write(text)
 
 

@@ -3,6 +3,8 @@
 import os
 from contextlib import suppress
 
+from pybernetes.formats import proc_files
+
 from ...spec import Spec
 
 THIS_PROCESS = "0"
@@ -58,7 +60,5 @@ def _pid_in_container(pid: int) -> str:
     This process is already in that namespace, so a cgroup lists the container's PIDs to it.
     """
     with open(f"/proc/{pid}/status", "rb") as file:
-        for line in file:
-            if line.startswith(b"NSpid:"):
-                return line.split()[-1].decode()
-    return str(pid)  # the kernel has no PID namespaces
+        status = proc_files.parse_status(os.fsdecode(file.read()))
+    return status.get("NSpid", str(pid)).split()[-1]  # a kernel without PID namespaces has no NSpid

@@ -59,7 +59,7 @@ class _TracedRoot:
             return
         source = f"{self._spec.scratch}/{os.path.basename(path)}"
         if not os.path.exists(source):
-            with open(source, "w") as file:
+            with open(source, "w", encoding="utf-8") as file:
                 file.write(text)
             _record_root_as_owner(os.fsencode(source), mode=stat.S_IFREG | 0o644)
         _mount(self._root, path, source, read_only=self._spec.read_only_root)

@@ -33,6 +33,8 @@ import signal
 from collections.abc import Mapping
 from contextlib import suppress
 
+from pybernetes.formats.proc_files import parse_status
+
 from .. import exit_codes
 from . import ptrace
 from .actions import Rewrite, encode_arguments
@@ -257,8 +259,8 @@ def _is_adopted_process(tid: int) -> bool:
     """Return whether a thread leads a process whose parent is now the tracer."""
     try:
         with open(f"/proc/{tid}/status", "rb") as file:
-            status = file.read()
+            status = parse_status(os.fsdecode(file.read()))
     except (FileNotFoundError, ProcessLookupError):
         return False
-    is_leader = b"\nTgid:\t%d\n" % tid in status
-    return is_leader and b"\nPPid:\t%d\n" % os.getpid() in status
+    is_leader = status.get("Tgid") == str(tid)
+    return is_leader and status.get("PPid") == str(os.getpid())

@@ -64,9 +64,8 @@ class NodeCapacity(NamedTuple):
     allocatable: Mapping[str, str]
 
 
-def memory_of(meminfo: str) -> Memory:
-    """Parse /proc/meminfo; without MemAvailable, all memory counts as available."""
-    kib = {line.partition(":")[0]: int(line.split()[1]) for line in meminfo.splitlines()}
+def memory_of(kib: Mapping[str, int]) -> Memory:
+    """Summarize /proc/meminfo; without MemAvailable, all memory counts as available."""
     available = kib.get("MemAvailable", kib["MemTotal"])
     return Memory(kib["MemTotal"], available, kib.get("SwapTotal", 0))
 

@@ -74,13 +74,6 @@ class Readings:
         return self._readings[0] if self._readings else None
 
 
-def process_of(stat: str) -> Process:
-    """Parse /proc/PID/stat, whose command name may contain any character."""
-    fields = stat.rpartition(")")[2].split()  # starts with the state and the parent's PID
-    cpu_times = fields[11:15]  # utime, stime, cutime and cstime
-    return Process(parent=int(fields[1]), ticks=sum(map(int, cpu_times)))
-
-
 def children_by_parent(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
     """Return the children of each process that has any."""
     children: dict[int, list[int]] = {}
@@ -119,22 +112,7 @@ def accumulated_cpu_s(previous: Reading, cpu_s: Mapping[Run, float]) -> float:
     return previous.node_cpu_s + sum(max(0.0, increase) for increase in increases)
 
 
-def node_cpu_ticks(stat: str) -> int:
-    """Return the total busy CPU ticks from /proc/stat."""
-    # The first line has the totals of all CPUs. `rest` is irq, softirq and steal.
-    user, nice, system, _idle, _iowait, *rest = map(int, stat.splitlines()[0].split()[1:9])
-    return user + nice + system + sum(rest)
-
-
-def node_memory_bytes(meminfo: str) -> int:
+def node_memory_bytes(meminfo: Mapping[str, int]) -> int:
     """Return the memory in use (total minus available) from /proc/meminfo."""
     memory = memory_of(meminfo)
     return (memory.total_kib - memory.available_kib) << 10
-
-
-def proportional_bytes(rollup: str) -> int:
-    """Return the proportional set size (PSS) from /proc/PID/smaps_rollup."""
-    for line in rollup.splitlines():
-        if line.startswith("Pss:"):
-            return int(line.split()[1]) << 10
-    return 0

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.formats.resolv_conf import Resolver, merge_options
 
 SERVERS_MAX: Final = 3
 SEARCHES_MAX: Final = 32
@@ -16,44 +17,11 @@ DOMAIN_CHARS_MAX: Final = 253
 CLUSTER_OPTIONS: Final = ("ndots:5",)
 
 
-class Resolver(NamedTuple):
-    """The settings of a resolv.conf."""
-
-    servers: tuple[str, ...] = ()
-    searches: tuple[str, ...] = ()
-    options: tuple[str, ...] = ()
-
-    @property
-    def text(self) -> str:
-        """The contents of the file."""
-        lines = [f"search {' '.join(self.searches)}"] if self.searches else []
-        lines += [f"nameserver {server}" for server in self.servers]
-        if self.options:
-            lines.append(f"options {' '.join(self.options)}")
-        return "".join(f"{line}\n" for line in lines)
-
-
 class ResolverResult(NamedTuple):
     """A pod's resolver settings, and warnings about entries dropped to fit the limits."""
 
     resolver: Resolver
     warnings: tuple[str, ...] = ()
-
-
-def parse(text: str) -> Resolver:
-    """Parse a resolv.conf; the last search line and the last option of each name win."""
-    servers: list[str] = []
-    searches: tuple[str, ...] = ()
-    options: tuple[str, ...] = ()
-    for line in text.splitlines():
-        match line.split():
-            case ["nameserver", server, *_]:
-                servers.append(server)
-            case ["search", *values]:
-                searches = tuple(domain.removesuffix(".") for domain in values if domain != ".")
-            case ["options", *values]:
-                options = _merge_options((*options, *values))
-    return Resolver(tuple(servers), searches, options)
 
 
 def resolver_of(
@@ -92,7 +60,7 @@ def resolver_of(
         base = Resolver(
             _unique((*base.servers, *dns_config.nameservers)),
             _unique((*base.searches, *dns_config.searches)),
-            _merge_options((*base.options, *options)),
+            merge_options((*base.options, *options)),
         )
     return _fit_to_limits(base)
 
@@ -140,8 +108,3 @@ def _fit_to_limits(resolver: Resolver) -> ResolverResult:
 
 def _unique(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(values))
-
-
-def _merge_options(options: Iterable[str]) -> tuple[str, ...]:
-    """Merge options; the last one of each name wins."""
-    return tuple({option.partition(":")[0]: option for option in options}.values())

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.formats import proc_files
 
 SAFE: Final = frozenset(
     (
@@ -41,8 +42,7 @@ def network_defaults(gid_map: str) -> dict[str, str]:
 
     `gid_map` is the content of /proc/self/gid_map, because the kernel refuses unmapped groups.
     """
-    # Each line has a range's first ID in this namespace, its first ID outside, and its length.
-    ends = (int(first) + int(count) for first, _, count in map(str.split, gid_map.splitlines()))
+    ends = (mapped.first + mapped.length for mapped in proc_files.parse_id_map(gid_map))
     mapped_end = max(ends, default=PING_GROUPS_END)
     last_gid = min(mapped_end, PING_GROUPS_END) - 1
     return {"net.ipv4.ip_unprivileged_port_start": "0", PING_GROUPS: f"0 {last_gid}"}

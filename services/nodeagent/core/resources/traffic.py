@@ -3,6 +3,8 @@
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from pybernetes.formats import proc_files
+
 from ..node.stats import InterfaceStats, NetworkStats
 
 IGNORED: Final = ("lo", "veth", "docker", "pyb")
@@ -31,14 +33,12 @@ class Traffic(NamedTuple):
 def traffic_of(text: str) -> list[Traffic]:
     """Parse /proc/PID/net/dev."""
     interfaces = []
-    for line in text.splitlines()[2:]:  # after two header lines
-        name, _, numbers = line.partition(":")
-        if not name.strip().startswith(IGNORED):
+    for name, counters in proc_files.parse_interface_counters(text).items():
+        if not name.startswith(IGNORED):
             # Each direction has eight columns, which begin with bytes, packets, errors and drops.
-            counters = [int(number) for number in numbers.split()]
             received = counters[:4]
             transmitted = counters[8:12]
-            interfaces.append(Traffic(name.strip(), *received, *transmitted))
+            interfaces.append(Traffic(proc_files.printable(name), *received, *transmitted))
     return interfaces
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.linux.pids import start_time
+from pybernetes.linux.pids import read_stat
 
 from ..container_process import send_signal
 
@@ -39,8 +39,9 @@ def kill_command(
             # appears as `/bin/sh /bin/run a b`.
             arguments = argv[-len(command) :][1:]
             matches = arguments == [os.fsencode(word) for word in command[1:]]
-            is_exec = _parent(pid) not in inside
-            if is_exec and matches and int(start_time(pid) or 0) >= since_ticks:
+            stat = read_stat(pid)
+            is_new_exec = stat and stat.parent not in inside and stat.start_ticks >= since_ticks
+            if is_new_exec and matches:
                 send_signal(pid, container_id, signal.SIGKILL, to_group=True)
                 return
 
@@ -55,9 +56,3 @@ def _mount_namespace(pid: int) -> str:
         return os.readlink(f"/proc/{pid}/ns/mnt")
     except OSError:
         return ""
-
-
-def _parent(pid: int) -> int:
-    after_name = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2]
-    _state, parent, *_ = after_name.split()
-    return int(parent)

@@ -17,7 +17,7 @@ from typing import Any
 import aiohttp
 
 from pybernetes.engine.host.privileges import is_root
-from pybernetes.linux.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file, read_status
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ..choice import NO_ENGINE, OR_PROCESS, RuntimeChoice
@@ -93,4 +93,4 @@ def _sees_dockerd() -> bool:
     pids = (int(path.name) for path in Path("/proc").glob("[0-9]*"))
     daemons = (pid for pid in pids if (read_proc_file(pid, "comm") or "").startswith("dockerd"))
     # NSpid lists a process's PID in this namespace and in each nested one.
-    return any(f"\nNSpid:\t{pid}\n" in (read_proc_file(pid, "status") or "") for pid in daemons)
+    return any(read_status(pid).get("NSpid") == str(pid) for pid in daemons)

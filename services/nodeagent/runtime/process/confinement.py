@@ -9,6 +9,7 @@ from typing import Any, Final
 from pybernetes.engine.seccomp import NO_FILTER, compiled
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import Spec
+from pybernetes.linux.files import read_host_text
 
 from ...config import Config
 from ...core.pods.capabilities import numbers
@@ -64,7 +65,7 @@ def _resolve_apparmor(profile: str) -> str:
     """Resolve an AppArmor profile to a loaded name; empty if unconfined. Raises StartError."""
     if profile != RUNTIME_DEFAULT:
         return "" if profile == UNCONFINED else profile
-    loaded = PROFILES.read_text().split() if PROFILES.exists() else []
+    loaded = read_host_text(PROFILES).split() if PROFILES.exists() else []
     for name in ENGINES_PROFILES:
         if name in loaded:
             return name

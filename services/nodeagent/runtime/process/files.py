@@ -168,7 +168,7 @@ class PodFiles:
         for name, text in texts.items():
             if text:
                 path = self.path / name
-                path.write_text(text)
+                path.write_text(text, "utf-8")
                 set_mode(path, 0o644, owners)
                 host_paths[f"/etc/{name}"] = str(path)
         return host_paths

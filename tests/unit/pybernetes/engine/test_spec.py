@@ -35,5 +35,5 @@ def test_a_bare_interpreter_loads_only_the_engine_and_system_calls(module):
     command = (sys.executable, "-I", "-S", "-c", code)
     loaded = subprocess.check_output(command, cwd=Path(__file__).parents[4], text=True).split()
     ours = {name.split(".")[1] for name in loaded if name.startswith("pybernetes.")}
-    assert ours <= {"engine", "linux", "primitives"}
+    assert ours <= {"engine", "formats", "linux", "primitives"}
     assert not {"asyncio", "dataclasses", "subprocess", "threading"} & {*loaded}

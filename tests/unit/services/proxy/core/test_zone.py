@@ -322,11 +322,9 @@ def test_truncated_response_is_malformed() -> None:
             wire.parse_answers(packet[:length])
 
 
-def test_resolv_conf_parsing_excludes_the_cluster_dns_address() -> None:
-    text = (
-        "# made by hand\nnameserver 10.96.0.10\nnameserver 192.0.2.1\nnameserver ::1\nsearch a.b\n"
-    )
-    assert resolvers.parse(text, ["10.96.0.10"]) == ("192.0.2.1", "::1")
+def test_upstream_servers_exclude_the_cluster_dns_address() -> None:
+    servers = ("10.96.0.10", "192.0.2.1", "192.0.2.1", "::1")
+    assert resolvers.usable(servers, ["10.96.0.10"]) == ("192.0.2.1", "::1")
 
 
 def test_pods_of_a_cluster_ip_service_have_hostname_records() -> None:

@@ -14,11 +14,6 @@ def reading(at_s: float, node_cpu_s: float = 0.0, **cpu_s: float) -> Reading:
     )
 
 
-def test_proc_stat_is_parsed_with_any_command_name() -> None:
-    stat = "42 (a) b (c) S 7 42 42 0 -1 4194560 1 2 3 4 100 20 3 1 20 0 1 0 12345"
-    assert usage.process_of(stat) == Process(parent=7, ticks=124)
-
-
 def test_process_tree_includes_all_descendants() -> None:
     parents = {1: 0, 10: 1, 11: 10, 12: 11, 13: 10, 20: 1}
     children = usage.children_by_parent(
@@ -62,11 +57,9 @@ def test_cpu_rate_uses_the_newest_sample_older_than_the_minimum_window(
     assert (None if baseline is None else baseline.at_s) == compared_s
 
 
-def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:
-    assert usage.node_cpu_ticks("cpu  10 1 5 1000 50 2 3 4 0 0\ncpu0 1 1 1") == 25
-    meminfo = "MemTotal:  1000 kB\nMemFree:  100 kB\nMemAvailable:  400 kB\n"
+def test_memory_in_use_is_what_is_not_available() -> None:
+    meminfo = {"MemTotal": 1000, "MemFree": 100, "MemAvailable": 400}
     assert usage.node_memory_bytes(meminfo) == 600 * 1024
-    assert usage.proportional_bytes("55d-7ff [rollup]\nRss: 90 kB\nPss:  12 kB\n") == 12 * 1024
 
 
 def test_accumulated_cpu_time_keeps_that_of_ended_runs() -> None:

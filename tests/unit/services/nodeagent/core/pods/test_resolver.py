@@ -7,10 +7,9 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.formats.resolv_conf import Resolver, parse
 from pybernetes.services.nodeagent.core.pods.resolver import (
-    Resolver,
     ResolverResult,
-    parse,
     resolver_of,
 )
 from pybernetes.services.nodeagent.pods import resolv_conf
