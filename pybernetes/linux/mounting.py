@@ -31,6 +31,9 @@ MOVE_MOUNT_F_EMPTY_PATH = 4
 MOVE_MOUNT_T_EMPTY_PATH = 0x40
 MOUNT_ATTR_IDMAP = 1 << 20
 
+ST_RELATIME = 4096
+"""A flag of statvfs(3). Those for noatime and nodiratime equal the flags of mount(2)."""
+
 AnyPath = str | os.PathLike[str]
 
 
@@ -44,11 +47,14 @@ class MS:
     INERT = NOSUID | NODEV | NOEXEC
     """For file systems that hold neither programs nor devices."""
     REMOUNT = 32
+    NOATIME = 1024
+    NODIRATIME = 2048
     BIND = 4096
     REC = 16384
     PRIVATE = 1 << 18
     SLAVE = 1 << 19
     SHARED = 1 << 20
+    STRICTATIME = 1 << 24
 
 
 class _MountAttributes(ctypes.Structure):
@@ -77,6 +83,28 @@ def mount(source: str, target: AnyPath, kind: str = "", flags: int = 0, options:
 def change(target: AnyPath, flags: int) -> None:
     """Change a mount's propagation, or with MS.REMOUNT its flags."""
     mount("none", target, flags=flags)
+
+
+def atime_flags(path: AnyPath) -> int:
+    """Return the flags that give a new mount the access time settings of the one at `path`."""
+    current = os.statvfs(path).f_flag
+    flags = current & (MS.NOATIME | MS.NODIRATIME)
+    is_strict = not current & (MS.NOATIME | ST_RELATIME)  # relatime is the default of mount(2)
+    return flags | MS.STRICTATIME if is_strict else flags
+
+
+def mount_kernel_files(kind: str, target: str, flags: int, *, host_atime: int) -> None:
+    """Mount a new proc or sysfs. `host_atime` are the `atime_flags` of the host's mount of it.
+
+    In a user namespace, the kernel refuses other access time settings than the host's.
+    Source: Linux fs/namespace.c, mnt_already_visible.
+    """
+    try:
+        mount(kind, target, kind, flags)
+    except PermissionError:
+        if not host_atime:
+            raise
+        mount(kind, target, kind, flags | host_atime)
 
 
 def mount_memory(target: AnyPath, options: str) -> None:

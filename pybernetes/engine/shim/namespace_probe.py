@@ -4,7 +4,7 @@ import errno
 import os
 
 from pybernetes.linux import namespaces, users
-from pybernetes.linux.mounting import MS, change, mount
+from pybernetes.linux.mounting import MS, atime_flags, change, mount_kernel_files
 
 # The results, which are also the child's exit codes.
 ALLOWED = 0
@@ -37,7 +37,7 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
         grandchild = os.fork()  # only a process inside a PID namespace can mount its /proc
         if grandchild == 0:
             change("/", MS.REC | MS.PRIVATE)  # keeps the next mount from propagating to the host
-            mount("proc", "/proc", "proc", MS.INERT)  # nosuid, nodev and noexec
+            mount_kernel_files("proc", "/proc", MS.INERT, host_atime=atime_flags("/proc"))
             result = ALLOWED
         else:
             result = _wait(grandchild)

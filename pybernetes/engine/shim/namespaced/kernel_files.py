@@ -7,7 +7,15 @@ import os
 from collections.abc import Sequence
 
 from pybernetes.formats.mountinfo import Mounted
-from pybernetes.linux.mounting import MS, change, copy_mount, mount, put_mount
+from pybernetes.linux.mounting import (
+    MS,
+    atime_flags,
+    change,
+    copy_mount,
+    mount,
+    mount_kernel_files,
+    put_mount,
+)
 
 from ...kernel_paths import MASKED_PATHS, READ_ONLY_PATHS
 from ...spec import Spec
@@ -18,16 +26,17 @@ HOST_ONLY_OPTIONS = ("rw", "ro", "release_agent=")
 """The options of a cgroup hierarchy that are left out when it is mounted again."""
 
 
-def mount_proc() -> None:
+def mount_proc(*, host_atime: int) -> None:
     mount_points.create_for_kernel("/proc")
-    mount("proc", "/proc", "proc", MS.INERT)
+    mount_kernel_files("proc", "/proc", MS.INERT, host_atime=host_atime)
 
 
 def mount_sys(spec: Spec, *, host_sys: str) -> None:
     """Mount a new sysfs, or else copy the host's, which is reachable at `host_sys`."""
     mount_points.create_for_kernel("/sys")
+    host_atime = atime_flags(host_sys) if os.path.isdir(host_sys) else 0
     try:
-        mount("sysfs", "/sys", "sysfs", _sys_flags(spec))
+        mount_kernel_files("sysfs", "/sys", _sys_flags(spec), host_atime=host_atime)
     except OSError:
         # Without real root, the kernel refuses a new sysfs in the host's network namespace, or if
         # parts of the host's /sys are masked.

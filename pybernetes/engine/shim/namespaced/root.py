@@ -28,6 +28,7 @@ def enter_new_root(spec: Spec) -> None:
     # Each pod lengthens the host's mount table, so only the part that is needed is listed. A
     # container with an image needs only the cgroup mounts.
     host_mounts = mounting.below(kernel_files.CGROUPS if spec.layers else "/")
+    proc_atime = mounting.atime_flags("/proc")
     mounting.change("/", MS.REC | MS.PRIVATE)
     dev_entries = devices.collect(spec)
     # Both branches mount the future root on `root` in the container's scratch directory.
@@ -40,7 +41,7 @@ def enter_new_root(spec: Spec) -> None:
     sys.meta_path.clear()
     with mounting.pivoted(f"{spec.scratch}/root") as old_root:
         writable_root_mounts = host_files.complete_root(spec, host_parts) if host_parts else []
-        kernel_files.mount_proc()
+        kernel_files.mount_proc(host_atime=proc_atime)
         kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
         kernel_files.mount_cgroups(spec, host_mounts)
         devices.mount_dev(spec, dev_entries)
