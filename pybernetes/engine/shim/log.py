@@ -16,6 +16,8 @@ LINE_BYTES_MAX = 16 << 10
 """A longer line is split into several entries."""
 FULL_TAG = b"F "
 PARTIAL_TAG = b"P "
+FILE_MODE = 0o640
+"""As with containerd and CRI-O, a log collector needs only group 0."""
 SECOND_NS = 10**9
 CLOCK_TICK_NS_MAX = 10**7
 """The resolution of the coarsest clock, which counts the jiffies of a 100 Hz kernel."""
@@ -23,6 +25,14 @@ CLOCK_TICK_NS_MAX = 10**7
 LogState = tuple[dict[str, bytes], int]
 """What a log has in memory: each stream's unfinished line, and the next unused timestamp in ns."""
 NEW_LOG: LogState = ({"stdout": b"", "stderr": b""}, 0)
+
+
+def open_for_appending(path: str) -> BinaryIO:
+    """Open a log file, or create it. Its mode is FILE_MODE under any umask."""
+    file = open(path, "ab", buffering=0)  # noqa: SIM115 (the caller closes it)
+    with suppress(OSError):  # a file system without modes still takes the log
+        os.fchmod(file.fileno(), FILE_MODE)
+    return file
 
 
 class Log:
@@ -113,7 +123,7 @@ class Log:
         return f"{self.path}.{age}" if age else self.path
 
     def _open_file(self) -> BinaryIO:
-        self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
+        self.file = open_for_appending(self.path)
         if self.link:
             self._update_link()
         return self.file

@@ -25,12 +25,12 @@ from ..spec import LOG_FILE, StartError
 from . import leftovers, records
 from .console import Console
 from .launch import Launched, launch, launch_in_fork, send_go_and_wait_for_exec
-from .log import NEW_LOG, Log, LogState
+from .log import NEW_LOG, Log, LogState, open_for_appending
 from .log_forks import log_while_quiet
 from .protocol import OK
 
 PRIVATE_UMASK = 0o077
-"""The shim's own umask, which keeps the logs from other users."""
+"""The shim's own umask, which keeps its records from other users."""
 
 
 def run(directory: str, boot: str, client: socket.socket) -> None:
@@ -55,7 +55,7 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         records.forget_start(directory)
         raise
     log_path = f"{directory}/{LOG_FILE}"
-    os.close(os.open(log_path, os.O_WRONLY | os.O_CREAT, 0o666))  # shows that the program runs
+    open_for_appending(log_path).close()  # shows that the program runs
     with client, suppress(BrokenPipeError):  # the client has exited; the next one finds this shim
         client.sendall(OK.encode())
 
