@@ -72,6 +72,7 @@ TOOLCHAINS: Final = (
     ".local/share/uv/python",
     ".local/share/uv/tools",
     ".local/share/virtualenvs",
+    ".nix-profile",
     ".nvm",
     ".pyenv",
     ".rustup",
@@ -85,6 +86,8 @@ PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
 """Finds an absolute path inside a longer text, as in `--config=/etc/app.yaml`."""
 NAMED_MAX: Final = 256
 """The limit on paths that are looked up for one container."""
+SYMLINKS_MAX: Final = 40
+"""The kernel's limit on the symlinks in one path."""
 AGENT_ROOTS_TTL_S: Final = 5.0
 """How long the lookup of the agent's own roots is cached."""
 
@@ -180,10 +183,33 @@ def _named_paths(config: ContainerConfig, search_path: str) -> Iterator[Path]:
 
 
 def _path_variants(path: str) -> set[Path]:
-    """Return an existing absolute path, as given and with its symlinks resolved."""
+    """Return an existing absolute path as given, each symlink that it passes, and where it ends."""
     if not (path.startswith("/") and os.path.exists(path)):
         return set()
-    return {Path("/", os.path.normpath(path).lstrip("/")), Path(os.path.realpath(path))}
+    as_given = Path("/", os.path.normpath(path).lstrip("/"))
+    real_path = Path(os.path.realpath(path))
+    if as_given == real_path:
+        return {as_given}
+    return {as_given, *islice(_symlinks_on_the_way(Path(path)), SYMLINKS_MAX), real_path}
+
+
+def _symlinks_on_the_way(path: Path) -> Iterator[Path]:
+    """Yield the symlinks that the kernel follows to resolve a path, without end in a loop.
+
+    Nix's ~/.nix-profile, for example, reaches the store through two links in a hidden directory.
+    """
+    directory = Path("/")
+    pending = list(reversed(path.parts))
+    while pending:
+        name = pending.pop()
+        entry = directory.parent if name == ".." else directory / name
+        try:
+            target = entry.readlink()
+        except OSError:  # not a symlink
+            directory = entry
+        else:
+            yield entry
+            pending += reversed(target.parts)  # those of an absolute target begin with "/"
 
 
 def _may_be_program(path: Path) -> bool:
@@ -201,7 +227,7 @@ def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> 
     """
     chain = [*reversed(path.parents), path]  # from / down to the path
     if link := next((ancestor for ancestor in chain if os.path.islink(ancestor)), None):
-        # Stop at the first symlink. Callers also pass the resolved path (`_path_variants`).
+        # Stop at the first symlink. Callers also pass what follows it (`_path_variants`).
         chain = chain[: chain.index(link) + 1]
     barriers = [
         ancestor
