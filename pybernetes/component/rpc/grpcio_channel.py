@@ -7,6 +7,8 @@ from typing import Any, Self
 
 import grpc
 
+from .grpcio_waiting import POLL_S, WaitingCalls
+
 CALL_KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 """The methods of a channel with which a generated stub creates its four kinds of calls."""
 
@@ -15,7 +17,10 @@ Pem = tuple[bytes, ...]
 
 
 class RenewingChannel:
-    """Opens a new channel when a TLS file changes. Calls in flight finish on the old one."""
+    """Opens a new channel when a TLS file changes.
+
+    Calls in flight finish on the old one. Calls that wait for a connection start on the new one.
+    """
 
     def __init__(
         self, read_pem: Callable[[], Pem], open_channel: Callable[[Pem], grpc.aio.Channel]
@@ -27,6 +32,9 @@ class RenewingChannel:
         self._call_counts = {self._current: 0}
         """Calls in flight, by open channel."""
         self._closing_tasks: set[asyncio.Task[None]] = set()
+        self._waiting_calls = WaitingCalls(self._wait_for_connection)
+        self._polling_lock = asyncio.Lock()
+        """Lets one waiting call poll for all."""
         self._is_closed = False
 
     def __getattr__(self, name: str) -> Any:
@@ -44,10 +52,30 @@ class RenewingChannel:
     async def close(self, grace: float | None = None) -> None:
         """Close all channels; calls in flight have `grace` seconds to finish."""
         self._is_closed = True
+        await self._waiting_calls.cancel()
         for channel in self._call_counts:
             await channel.close(grace)
         if self._closing_tasks:
             await asyncio.wait(self._closing_tasks)
+
+    async def channel_ready(self) -> None:
+        """Wait until there is a connection."""
+        await self._wait_for_connection()
+
+    async def _wait_for_connection(self) -> grpc.aio.Channel:
+        """Wait until the channel of the newest TLS files can take calls, and return it."""
+        async with self._polling_lock:
+            while True:
+                channel = self._refresh_channel()
+                if not self._is_connecting(channel):
+                    return channel
+                await asyncio.sleep(POLL_S)
+
+    def _is_connecting(self, channel: grpc.aio.Channel) -> bool:
+        """Return whether an open channel lacks a connection. An idle one starts to connect."""
+        if self._is_closed:
+            return False
+        return channel.get_state(try_to_connect=True) is not grpc.ChannelConnectivity.READY
 
     def _make_stub_method(
         self, kind: str, *method_arguments: Any, **serializers: Any
@@ -62,12 +90,24 @@ class RenewingChannel:
         def method_on(channel: grpc.aio.Channel) -> Any:
             return getattr(channel, kind)(*method_arguments, **serializers)
 
-        def call(*arguments: Any, **options: Any) -> Any:
-            channel = self._refresh_channel()
+        def call_on(arguments: tuple[Any, ...], channel: grpc.aio.Channel, **options: Any) -> Any:
             started_call = method_on(channel)(*arguments, **options)
             self._call_counts[channel] += 1
             started_call.add_done_callback(lambda _: self._on_call_done(channel))
             return started_call
+
+        def call(
+            *arguments: Any,
+            timeout: float | None = None,
+            wait_for_ready: bool | None = None,
+            **options: Any,
+        ) -> Any:
+            # The plain channel never gets `wait_for_ready`: its certificate may expire meanwhile.
+            channel = self._refresh_channel()
+            if wait_for_ready and self._is_connecting(channel):
+                start_call = partial(call_on, arguments, **options)
+                return self._waiting_calls.add(start_call, timeout, wait_for_ready=True)
+            return call_on(arguments, channel, timeout=timeout, **options)
 
         return call
 

@@ -8,8 +8,7 @@ STAGGER_S apart, in that order, and the first server that connects is used.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Generator
-from contextlib import suppress
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Self
 
@@ -18,18 +17,13 @@ import grpc
 from pybernetes.transport.targets import STAGGER_S, Targets
 
 from .grpcio_channel import CALL_KINDS
+from .grpcio_waiting import POLL_S, WaitingCalls
 
 State = grpc.ChannelConnectivity
 
 KEEPALIVE_S = 1.0
 KEEPALIVE_TIMEOUT_S = 2.0
 """grpc.aio has one timeout for unanswered pings and unacknowledged data."""
-
-POLL_S = 0.01
-"""Poll interval for connecting channels; a wait for a state change cannot be cancelled."""
-
-FAIL_AFTER_S = 3.0
-"""How long a call without `wait_for_ready` waits for a server."""
 
 
 class FailoverChannel:
@@ -42,8 +36,7 @@ class FailoverChannel:
         self._chosen_address: str | None = None
         """The server in use; None until one is chosen."""
         self._choice_lock = asyncio.Lock()
-        self._starting: set[asyncio.Task[Any]] = set()
-        """A task for each call that is still waiting for a server."""
+        self._waiting_calls = WaitingCalls(self._wait_for_server, lambda: targets.file_error)
 
     def __getattr__(self, name: str) -> Any:
         """Return the method factories that generated stubs use, such as `unary_unary`."""
@@ -66,10 +59,7 @@ class FailoverChannel:
 
     async def close(self, grace: float | None = None) -> None:
         """Close all channels; calls in flight have `grace` seconds to finish."""
-        for task in self._starting:
-            task.cancel()
-        if self._starting:
-            await asyncio.wait(self._starting)
+        await self._waiting_calls.cancel()
         for channel in self._channels.values():
             await channel.close(grace)
 
@@ -138,62 +128,12 @@ class FailoverChannel:
         `method_on` returns the stub's method on a plain channel.
         """
         # The plain channel must not wait for its server, which may never recover.
-        wait_for_ready = options.pop("wait_for_ready", None)
+        wait_for_ready = bool(options.pop("wait_for_ready", None))
         if (channel := self._connected_channel()) is not None:
             return method_on(channel)(*request, **options)
-        loop = asyncio.get_running_loop()
-        timeout_s = options.get("timeout")
-        started_s = loop.time()
+        timeout_s = options.pop("timeout", None)
 
-        async def start_when_connected() -> Any:
-            timeouts_s = [] if wait_for_ready else [FAIL_AFTER_S]
-            if timeout_s is not None:
-                timeouts_s.append(timeout_s)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(timeouts_s, default=None)):
-                    chosen_channel = await self._wait_for_server()
-                if timeout_s is not None:
-                    options["timeout"] = timeout_s - (loop.time() - started_s)
-                return method_on(chosen_channel)(*request, **options)
-            # No server was connected in time.
-            code = (
-                grpc.StatusCode.DEADLINE_EXCEEDED if wait_for_ready else grpc.StatusCode.UNAVAILABLE
-            )
-            details = f"failed to connect to all addresses {self._targets.file_error}".rstrip()
-            raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
+        def start_call(chosen_channel: grpc.aio.Channel, timeout: float | None) -> Any:
+            return method_on(chosen_channel)(*request, timeout=timeout, **options)
 
-        task = loop.create_task(start_when_connected())
-        self._starting.add(task)
-        task.add_done_callback(self._starting.discard)
-        return _WaitingCall(task)
-
-
-class _WaitingCall:
-    """Stands in for a grpc.aio call that starts once a server is chosen.
-
-    The result of the task `starting` is the real call, to which everything is forwarded.
-    """
-
-    def __init__(self, starting: "asyncio.Task[Any]") -> None:
-        self._starting = starting
-
-    def __await__(self) -> Generator[Any, None, Any]:
-        call = yield from self._starting.__await__()
-        return (yield from call.__await__())
-
-    async def __aiter__(self) -> AsyncIterator[Any]:
-        async for response in await self._starting:
-            yield response
-
-    def __getattr__(self, name: str) -> Any:
-        async def method(*arguments: Any) -> Any:
-            return await getattr(await self._starting, name)(*arguments)
-
-        return method
-
-    def cancel(self) -> bool:
-        if not self._starting.done():
-            return self._starting.cancel()
-        if self._starting.cancelled() or self._starting.exception() is not None:
-            return False
-        return bool(self._starting.result().cancel())
+        return self._waiting_calls.add(start_call, timeout_s, wait_for_ready=wait_for_ready)
