@@ -5,6 +5,9 @@ A call uses the stream while it is open. Otherwise it is made as a plain gRPC ca
 needs no special case. When the stream breaks, its calls fail as they would on a broken connection:
 they may have taken effect.
 
+A call is also a plain one while the stream's outbox is full. HTTP/2's flow control then holds it
+back, and nothing of it remains after its deadline.
+
 A stream stays on one connection, which the server closes when the CA of its client certificate is
 removed. So when the certificate is replaced, the stream finishes its calls, and a new one opens.
 """
@@ -60,7 +63,7 @@ class Batcher:
         async def call(request: bytes, *, timeout: float) -> Response:
             if self._stream is None or not self._stream.is_open:
                 self._stream_wanted.set()
-            elif len(request) <= REQUEST_BYTES_MAX:
+            elif len(request) <= REQUEST_BYTES_MAX and self._stream.has_room:
                 return parse(await self._stream.call(name, request, timeout))
             return parse(await call_plainly(request, timeout=timeout))
 
@@ -108,6 +111,11 @@ class _Stream:
         """The server's clock when it sent its last message."""
         self._clock_offset_s = 0.0
         """The server's clock minus ours. It is too large by at most the duration of a call."""
+
+    @property
+    def has_room(self) -> bool:
+        """Whether the server reads fast enough for the stream to take another call."""
+        return not self._outbox.is_full
 
     async def call(self, method: str, request: bytes, timeout_s: float) -> bytes:
         """Make one call and return its encoded response. Raises AioRpcError."""

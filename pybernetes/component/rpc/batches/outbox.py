@@ -13,19 +13,43 @@ BATCH_BYTES = 1 << 20
 ENOUGH_ITEMS = 32
 """Gathering stops at this many items: the other side could be working on them."""
 
+FULL_BYTES = 4 * BATCH_BYTES
+"""An outbox that holds this much is full: the other side reads more slowly than this one writes."""
+
+ITEM_OVERHEAD_BYTES = 256
+"""What an item costs besides its payload, so that empty ones fill an outbox too."""
+
 Item = TypeVar("Item")
 
 
 class Outbox(Generic[Item]):
-    """A queue from which one sender takes everything that is waiting."""
+    """A queue from which one sender takes everything that is waiting.
+
+    Its owner starts no new call while it `is_full`. `put` itself never refuses, since a call that
+    has started still needs its result or its cancellation.
+    """
 
     def __init__(self) -> None:
         self._waiting: deque[tuple[Item, int]] = deque()
+        self.size_bytes = 0
         self._has_items = asyncio.Event()
+        self._was_taken_from = asyncio.Event()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether new calls must wait, or go another way."""
+        return self.size_bytes >= FULL_BYTES
+
+    async def wait_for_room(self) -> None:
+        """Return once the outbox is not full."""
+        while self.is_full:
+            self._was_taken_from.clear()
+            await self._was_taken_from.wait()
 
     def put(self, item: Item, size_bytes: int) -> None:
         """Queue an item."""
         self._waiting.append((item, size_bytes))
+        self.size_bytes += size_bytes + ITEM_OVERHEAD_BYTES
         self._has_items.set()
 
     async def take(self) -> list[Item]:
@@ -38,6 +62,8 @@ class Outbox(Generic[Item]):
             item, size_bytes = self._waiting.popleft()
             batch.append(item)
             batch_bytes += size_bytes
+        self.size_bytes -= batch_bytes + len(batch) * ITEM_OVERHEAD_BYTES
+        self._was_taken_from.set()
         if not self._waiting:
             self._has_items.clear()
         return batch

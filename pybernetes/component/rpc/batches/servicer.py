@@ -21,6 +21,16 @@ from .outbox import Outbox
 CALLS_MAX = 512
 """The limit on one stream's calls whose results are not sent yet. Further calls wait."""
 
+UNSENT_BYTES_MAX = 64 << 20
+"""The limit on one stream's unsent results.
+
+A full outbox starts no further call, but those that run still finish. Beyond this limit, an error
+takes the place of each large response.
+"""
+
+SMALL_RESPONSE_BYTES = 1 << 10
+"""A response up to this size is always sent, as an error would save nothing."""
+
 
 def serve_batches(rpc: RpcServer, method_names: Collection[str]) -> None:
     """Let clients batch these unary methods, which must be registered already."""
@@ -77,6 +87,7 @@ class _Exchange:
                         self._cancel(call.id)
                     else:
                         await self._slots.acquire()
+                        await self._outbox.wait_for_room()
                         self._task_by_call_id[call.id] = tasks.create_task(
                             self._run_and_queue_result(call)
                         )
@@ -99,6 +110,7 @@ class _Exchange:
     async def _run_and_queue_result(self, call: pb.Call) -> None:
         try:
             response = await self._call_handler_and_count(self._method_of(call), call)
+            self._require_room_for(response)
         except RpcStatus as status:
             code_number, _code_name = status.code.value
             result = pb.Result(id=call.id, code=code_number, details=status.details)
@@ -106,6 +118,14 @@ class _Exchange:
         else:
             self._outbox.put(pb.Result(id=call.id, response=response), size_bytes=len(response))
         self._task_by_call_id.pop(call.id, None)
+
+    def _require_room_for(self, response: bytes) -> None:
+        """Raise UNAVAILABLE, which means that the call may have taken effect, at the limit."""
+        if self._outbox.size_bytes >= UNSENT_BYTES_MAX and len(response) > SMALL_RESPONSE_BYTES:
+            raise RpcStatus(
+                grpc.StatusCode.UNAVAILABLE,
+                f"the response was dropped: {UNSENT_BYTES_MAX >> 20} MiB of earlier ones are unread",
+            )
 
     async def _call_handler_and_count(self, method: Method, call: pb.Call) -> bytes:
         method.started += 1
