@@ -122,9 +122,10 @@ class _Exchange:
     def _require_room_for(self, response: bytes) -> None:
         """Raise UNAVAILABLE, which means that the call may have taken effect, at the limit."""
         if self._outbox.size_bytes >= UNSENT_BYTES_MAX and len(response) > SMALL_RESPONSE_BYTES:
+            unread_mib = UNSENT_BYTES_MAX >> 20
             raise RpcStatus(
                 grpc.StatusCode.UNAVAILABLE,
-                f"the response was dropped: {UNSENT_BYTES_MAX >> 20} MiB of earlier ones are unread",
+                f"the response was dropped: {unread_mib} MiB of earlier ones are unread",
             )
 
     async def _call_handler_and_count(self, method: Method, call: pb.Call) -> bytes:

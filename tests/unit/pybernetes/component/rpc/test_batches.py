@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import math
 import random
 from contextlib import asynccontextmanager
 
@@ -9,8 +10,14 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
+from pybernetes.component.rpc.batches import servicer
 from pybernetes.component.rpc.batches.client import REQUEST_BYTES_MAX, Batcher
-from pybernetes.component.rpc.batches.outbox import BATCH_BYTES, Outbox
+from pybernetes.component.rpc.batches.outbox import (
+    BATCH_BYTES,
+    FULL_BYTES,
+    ITEM_OVERHEAD_BYTES,
+    Outbox,
+)
 from pybernetes.component.rpc.batches.servicer import CALLS_MAX, serve_batches
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.server import RpcServer, peer_identity
@@ -216,3 +223,67 @@ async def test_batch_has_all_that_waits_up_to_its_size_limit():
     for name, size_bytes in (("a", 1), ("b", BATCH_BYTES), ("c", 1), ("d", 1)):
         outbox.put(name, size_bytes)
     assert [await outbox.take(), await outbox.take()] == [["a", "b"], ["c", "d"]]
+
+
+async def test_outbox_is_full_until_a_batch_is_taken():
+    outbox = Outbox()
+    for _ in range(FULL_BYTES // ITEM_OVERHEAD_BYTES):
+        assert not outbox.is_full
+        outbox.put("empty", size_bytes=0)
+    assert outbox.is_full
+    await asyncio.gather(outbox.wait_for_room(), outbox.take())
+    assert outbox.size_bytes == 0
+
+
+@pytest.mark.sampled
+async def test_calls_beyond_a_full_outbox_are_plain(pairs):
+    request = b"how".ljust(REQUEST_BYTES_MAX)
+    fitting = math.ceil(FULL_BYTES / (REQUEST_BYTES_MAX + ITEM_OVERHEAD_BYTES))
+    async with running(pairs) as lab:
+        results = await asyncio.gather(*(lab.call(request) for _ in range(fitting + 3)))
+        assert results == [b"batched"] * fitting + [b"plain"] * 3
+        assert await lab.call(request) == b"batched"
+
+
+@pytest.mark.sampled
+async def test_large_responses_beyond_the_limit_become_errors(pairs, monkeypatch):
+    monkeypatch.setattr(servicer, "UNSENT_BYTES_MAX", 1 << 20)
+    large = bytes(REQUEST_BYTES_MAX)
+    fitting = math.ceil((1 << 20) / (len(large) + ITEM_OVERHEAD_BYTES))
+    requests = [*[large] * (fitting + 1), b"small"]
+    calls = [pb.Call(id=i, method=ECHO, request=request) for i, request in enumerate(requests)]
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange(iter([pb.Calls(calls=calls)]))
+        results = [result async for message in exchange for result in message.results]
+    dropped = "the response was dropped: 1 MiB of earlier ones are unread"
+    assert [result.response or result.details for result in results] == [
+        *[large] * fitting,
+        dropped,
+        b"small",
+    ]
+
+
+@pytest.mark.core
+async def test_server_starts_no_calls_while_its_client_reads_no_results(pairs):
+    """Each result is larger than an outbox, and than what the connection buffers."""
+    request = bytes(2 * FULL_BYTES)
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange()
+        await exchange.read()
+        before, _, _ = lab.counts()
+
+        async def send():
+            for call_id in range(8):
+                call = pb.Call(id=call_id, method=ECHO, request=request)
+                await exchange.write(pb.Calls(calls=[call]))
+            await exchange.done_writing()
+
+        sending = asyncio.ensure_future(send())
+        await asyncio.wait([sending], timeout=1)
+        started, _, _ = lab.counts()
+        assert started - before < 8
+        answered = []
+        while (message := await exchange.read()) is not grpc.aio.EOF:
+            answered += [result.id for result in message.results if result.response == request]
+        await sending
+    assert answered == list(range(8))
