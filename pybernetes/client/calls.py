@@ -253,8 +253,12 @@ class Calls:
         resource_version: str,
         bookmarks: bool,
         metadata_only: bool = False,
+        on_open: Callable[[], None] | None = None,
     ) -> AsyncGenerator[RawEvent, None]:
-        """Yield changes after `resource_version` until the server ends the stream."""
+        """Yield changes after `resource_version` until the server ends the stream.
+
+        `on_open` is called when the response begins. If the watch is refused, its error follows.
+        """
         await self.gate.wait_open()
         watch_timeout_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
         request = pb.WatchRequest(
@@ -275,6 +279,9 @@ class Calls:
         self.requests.watched()  # counts the watch in the request metrics
         event_count = 0
         try:
+            if on_open is not None:
+                await call.initial_metadata()
+                on_open()
             async for message in call:
                 if self.gate.is_closed:
                     await self.gate.wait_open()

@@ -3,6 +3,7 @@
 Each collection has one task. It lists and watches, applies the responses to the cache and to its
 indexes, and calls the handlers. While the server is unavailable, the caches keep their contents and
 the tasks retry forever. A cache is therefore always a consistent snapshot, but may be stale.
+`client.watches` reports one that has been cut off for long.
 
 A `Reflector` is a state machine without I/O. It holds the objects, says whether to list or to watch
 next, and turns responses into changes. Its base class `Cursor` tracks only the position in the
@@ -19,6 +20,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing
 from typing import Any, Generic
 
+from pybernetes.component.stale_watches import WatchState
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, releases
 from pybernetes.primitives.backoff import delay_s
@@ -39,21 +41,27 @@ log = get_logger("informer")
 
 async def list_and_watch(
     cursor: Cursor,
+    state: WatchState,
     request: Callable[[], Awaitable[bool]],
     report: Callable[[errors.ApiError], None],
     rng: random.Random,
 ) -> None:
     """Make the cursor's next request until cancelled, with backoff.
 
-    `request` advances the cursor, and returns whether it received anything.
+    `request` advances the cursor, and returns whether it received anything. It tells
+    `state` of the data and of an opened watch.
     """
     while True:
         try:
             has_received = await request()
+            state.record_end()
             if has_received:
                 continue
             cursor.failed(error=None)  # a watch that ends without any event also causes a backoff
         except errors.ApiError as error:
+            if isinstance(error, errors.NotFound):  # a missing collection has no changes to miss
+                state.record_data()
+            state.record_end(error.message)
             cursor.failed(error)
             report(error)
         await asyncio.sleep(
@@ -89,6 +97,7 @@ class Informer(Generic[T]):
         self._field_selector = field_selector
         self._rng = rng
         self._reflector: Reflector[T] = Reflector()
+        self._watch_state = WatchState(kind.resource.plural)
         self._decoder = CacheDecoder(kind, managed_fields=managed_fields)
         self._handlers: list[Handler[T]] = []
         self._index_functions: dict[str, Callable[[T], Iterable[str]]] = {}
@@ -145,7 +154,11 @@ class Informer(Generic[T]):
 
     async def run(self) -> None:
         """List and watch until cancelled."""
-        await list_and_watch(self._reflector, self._list_or_watch, self._report, self._rng)
+        state = self._watch_state
+        with self._client.watches.tracking(state):
+            await list_and_watch(
+                self._reflector, state, self._list_or_watch, self._report, self._rng
+            )
 
     async def _list_or_watch(self) -> bool:
         """Make the Reflector's next list or watch request; return whether it delivered anything."""
@@ -159,6 +172,7 @@ class Informer(Generic[T]):
                 decode=self._decoder.decode,
             )
             await self._listed(response)
+            self._watch_state.record_data()
             self._client.progress.moved()
             if not self.synced.is_set():
                 self.synced.set()
@@ -171,11 +185,13 @@ class Informer(Generic[T]):
             label_selector=self._label_selector,
             field_selector=self._field_selector,
             decode=self._decoder.decode,
+            on_open=self._watch_state.record_open,
         )
         has_received = False
         async with aclosing(events):
             async for event in events:
                 has_received = True
+                self._watch_state.record_data()
                 for change in self._reflector.event(event):
                     self._apply(change)
                 # The decoder needs the cache's size: in a large cache, objects share equal parts.

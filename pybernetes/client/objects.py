@@ -131,12 +131,13 @@ class ObjectsClient(RawObjects):
         field_selector: str = "",
         bookmarks: bool = True,
         decode: Callable[[bytes], T] | None = None,
+        on_open: Callable[[], None] | None = None,
     ) -> AsyncGenerator[Event[T], None]:
         """Yield the changes after `resource_version` until the server ends the stream.
 
         The server does so every few minutes: resume from the last resourceVersion received. Raises
         Gone if that resourceVersion has been compacted: list again. Close the iterator (`aclosing`)
-        to end it early. `decode` is as in `list`.
+        to end it early. `decode` is as in `list`. `on_open` is called when the response begins.
         """
         events = self._calls.watch(
             ref(kind.resource, namespace),
@@ -144,6 +145,7 @@ class ObjectsClient(RawObjects):
             resource_version=resource_version,
             bookmarks=bookmarks,
             metadata_only=is_metadata_only(kind),
+            on_open=on_open,
         )
         decode = decode or msgspec.json.Decoder(kind).decode
         async with aclosing(events):

@@ -6,15 +6,16 @@ Use it for objects whose kind is known only at run time, or to see every field.
 
 import copy
 import random
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from enum import Enum
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 import grpc
 import orjson
 
 from pybernetes.component.rpc.progress import Progress
+from pybernetes.component.stale_watches import Watches
 from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
@@ -24,6 +25,9 @@ from .calls import Calls, Fence, ref
 from .gate import Gate
 from .requests import Requests
 from .tokens import Token
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
 
 Trees = list[Json]
 JsonPatch = list[Json]
@@ -89,6 +93,8 @@ class RawObjects:
     ) -> None:
         self.progress = progress or Progress()
         """Tracks the pending work of this client's informers, queues and recorders."""
+        self.watches = Watches()
+        """Tracks whether the informers of this client and its copies are stale."""
         self._calls = Calls(
             channel,
             timeout_s=timeout_s,
@@ -102,6 +108,11 @@ class RawObjects:
     def requests(self) -> Requests:
         """The request metrics of this channel, including impersonated requests."""
         return self._calls.requests
+
+    def metrics(self, host: str) -> "Iterator[Metric]":
+        """Yield the metrics of requests and watches; `host` is the API server's address."""
+        yield from self.requests.metrics(host)
+        yield from self.watches.metrics()
 
     @property
     def fence(self) -> Fence:

@@ -17,6 +17,8 @@ from typing import Any
 import orjson
 
 from pybernetes.component.supervision import Supervised
+from pybernetes.contracts.staleness import Staleness
+from pybernetes.linux import activation
 from pybernetes.primitives.dataclass import dataclass
 
 from .plan import Process
@@ -42,6 +44,8 @@ The other processes still give the stopping pods Services, DNS and the API.
 STOP_ORDER = (STOP_BEFORE_PODS, ("proxy",), ("apiserver",), ("store-",))
 """Groups of process name prefixes that stop together. Dependencies stop last."""
 
+STATE_BY_REPORT = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
+
 
 @dataclass(slots=True)
 class Child(Supervised):
@@ -65,6 +69,8 @@ class Child(Supervised):
     """When a waiting process is due to start."""
     is_leaving: bool = False
     """Whether the process is being stopped, and must not be restarted."""
+    staleness: Staleness | None = None
+    """What the process reports while its watches are stale. That does not change its state."""
 
     @property
     def shown_state(self) -> str:
@@ -79,9 +85,34 @@ class Child(Supervised):
         self.pid = pid
         self.started_s = now_s
 
+    def record_report(self, report: str) -> None:
+        """Record a line that the process has sent. Each is also a heartbeat."""
+        self.heartbeat()
+        word, _, details = report.partition(" ")
+        if word in STATE_BY_REPORT:
+            self.state = STATE_BY_REPORT[word]
+        elif word == activation.STALE:
+            self.staleness = Staleness.parse(details)
+        elif word == activation.NOT_STALE:
+            self.staleness = None
+
+    def as_row(self) -> dict[str, Any]:
+        """Return the process's entry in the status."""
+        row: dict[str, Any] = {
+            "name": self.plan.name,
+            "state": self.shown_state,
+            "pid": self.pid,
+            "restarts": self.restarts,
+            "detail": self.detail,
+        }
+        if self.staleness is not None:
+            row["stale"] = {"since": self.staleness.since, "reason": self.staleness.reason}
+        return row
+
     def end(self, detail: str, now_s: float, *, was_killed: bool = False) -> None:
         """Record that the process has exited, and schedule its restart."""
         self.pid = 0
+        self.staleness = None
         self.restarts += 1
         self.detail = detail
         self.back_off(now_s, was_killed=was_killed)  # sets `delay_s`
@@ -131,16 +162,7 @@ class Processes:
         """Return the status for the control socket: one line of JSON."""
         body: dict[str, Any] = {
             "stopping": self.stopping,
-            "processes": [
-                {
-                    "name": child.plan.name,
-                    "state": child.shown_state,
-                    "pid": child.pid,
-                    "restarts": child.restarts,
-                    "detail": child.detail,
-                }
-                for child in self.children.values()
-            ],
+            "processes": [child.as_row() for child in self.children.values()],
             "exit_codes": {name: child.exit_code for name, child in self.children.items()},
             "nodes_ready": sorted(self.nodes_ready),
         }

@@ -71,7 +71,6 @@ STOP_GRACE_S = 8.0
 CLOSE_LISTENERS_FROM_DELAY_S = 0.5
 """From this restart delay on, a child's listeners are closed, so that its clients fail over."""
 PIPE_BYTES = 65_536
-STATE_BY_REPORT = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
 
 class Backups(Protocol):
@@ -370,18 +369,16 @@ class Supervisor:
 
     def _read_reports(self, child: Child) -> None:
         """Read a service's state reports from its pipe."""
-        reports = os.read(self._report_pipes[child.plan.name], PIPE_BYTES).decode().split()
+        reports = os.read(self._report_pipes[child.plan.name], PIPE_BYTES).decode().splitlines()
         if not reports:
             # The child has closed the pipe. Forget it now, because another child's pipe may reuse
             # the descriptor before `_reap` runs.
             self._unregister_and_close(self._report_pipes.pop(child.plan.name))
         for report in reports:
-            child.heartbeat()
+            child.record_report(report)
             if report == activation.SERVING:
                 child.has_served = True
                 store_data.note_ready(self._spec, child.plan.name)
-            if report in STATE_BY_REPORT:
-                child.state = STATE_BY_REPORT[report]
             elif report == activation.NODE_READY:
                 self._processes.nodes_ready.add(child.plan.name)
             elif report == activation.NODE_NOT_READY:

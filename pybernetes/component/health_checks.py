@@ -20,14 +20,18 @@ if TYPE_CHECKING:
 TYPE: Final = "healthz"
 LABELS: Final = ("name", "type")
 
+Checks = Mapping[str, Callable[[], str]]
+
 log = get_logger("health")
 
 
 class HealthChecks:
     """Named health checks; each returns its failure reason, or "" if it passes."""
 
-    def __init__(self, checks: Mapping[str, Callable[[], str]]) -> None:
+    def __init__(self, checks: Checks, readyz_checks: Checks | None = None) -> None:
+        """Only `/readyz` runs `readyz_checks`, since liveness probes may use `/healthz`."""
         self._checks = checks
+        self._readyz_checks = {**checks, **(readyz_checks or {})}
         self._counts: Counter[tuple[str, str, str]] = Counter()
         """How often each result occurred, by its metric labels: name, type and status."""
 
@@ -37,16 +41,18 @@ class HealthChecks:
         `segments` is the rest of the path, which may name one check. None means that there is no
         such check.
         """
+        checks = self._readyz_checks if endpoint == "readyz" else self._checks
         if segments:
-            if len(segments) > 1 or segments[0] not in self._checks:
+            if len(segments) > 1 or segments[0] not in checks:
                 return None
-            return format_check(self._run_checks()[segments[0]])
+            return format_check(self._run_checks(checks)[segments[0]])
         excluded = [name for name in query.all("exclude") if name]
-        return format_checks(endpoint, self._run_checks(), excluded, verbose="verbose" in query)
+        results = self._run_checks(checks)
+        return format_checks(endpoint, results, excluded, verbose="verbose" in query)
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield each check's current result and its cumulative counts."""
-        results = self._run_checks()
+        results = self._run_checks(self._checks)
         yield labelled(
             "kubernetes_healthcheck",
             "Result of the last health check.",
@@ -60,8 +66,8 @@ class HealthChecks:
             self._counts.items(),
         )
 
-    def _run_checks(self) -> Mapping[str, str]:
-        results = {name: check() for name, check in self._checks.items()}
+    def _run_checks(self, checks: Checks) -> Mapping[str, str]:
+        results = {name: check() for name, check in checks.items()}
         for name, reason in results.items():
             self._counts[name, TYPE, "error" if reason else "success"] += 1
             if reason:

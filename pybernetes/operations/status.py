@@ -6,12 +6,14 @@ holds a lock in the cluster's run directory, `spec.run`.
 
 import json
 from collections.abc import Mapping
+from typing import Any
 
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import code_version, fault_directory
+from pybernetes.component.clock import SystemClock
 from pybernetes.contracts.ingress_ports import URLS_FILE
 from pybernetes.contracts.node_faults import Kind, NodeFaults
 from pybernetes.contracts.node_faults import format as format_record
@@ -36,6 +38,7 @@ def observe(spec: ClusterSpec) -> Status | None:
     status = None if supervisor_pid is None else _query_supervisor(spec)
     if status is not None:
         status.pop("exit_codes", None)  # only for the kind emulation; users get a row's `detail`
+        status["processes"] = [_with_stale_state(row) for row in status["processes"]]
         runs_installed_code = launch.read(spec).code == code_version.installed()
         state = "running" if runs_installed_code else "outdated"
         return {**status, "supervisor": {"state": state, "pid": supervisor_pid}}
@@ -60,6 +63,12 @@ def observe(spec: ClusterSpec) -> Status | None:
     return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
 
 
+def _with_stale_state(row: dict[str, Any]) -> dict[str, Any]:
+    """Show a ready process with stale watches as `stale`. To `up`, it is still ready."""
+    is_stale = row["state"] == "ready" and "stale" in row
+    return row | {"state": "stale"} if is_stale else row
+
+
 def _query_supervisor(spec: ClusterSpec) -> Status | None:
     try:
         return next(control.statuses(spec, RESPONSE_TIMEOUT_S), None)
@@ -68,17 +77,24 @@ def _query_supervisor(spec: ClusterSpec) -> Status | None:
 
 
 def format_status(status: Status) -> str:
-    """Return the table of processes, followed by the supervisor's problem, if any."""
+    """Return the table of processes, followed by their problems and the supervisor's."""
     lines = [f"{'PROCESS':<14}{'STATE':<14}{'PID':<9}{'RESTARTS':<10}LAST EXIT"]
     lines += [
         f"{row['name']:<14}{row['state']:<14}{row['pid'] or '-':<9}{row['restarts']:<10}"
         f"{row['detail']}".rstrip()
         for row in status["processes"]
     ]
+    lines += [describe_staleness(row) for row in status["processes"] if "stale" in row]
     supervisor = status["supervisor"]
     if supervisor["state"] in PROBLEMS:
         lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
     return "\n".join(lines)
+
+
+def describe_staleness(row: Mapping[str, Any]) -> str:
+    """Return for how long a process has had stale watches, and why."""
+    age_s = SystemClock().now().timestamp() - row["stale"]["since"]
+    return f"{row['name']} has been stale for {age_s:.0f} s: {row['stale']['reason']}"
 
 
 def describe_faults(spec: ClusterSpec) -> list[str]:

@@ -55,6 +55,8 @@ async def start(
     await background.create_system_objects(base, bootstrap)
     servers = build_servers(base, operations, identity, writes.webhook_metrics, crd_controller)
     await _listen(base, servers)
+    resources.enter_context(base.etcd.watches.tracking(base.etcd.watch_state))
+    tasks.create_task(base.etcd.watches.report(servers.rpc.health), name="stale-watches")
 
     background.start_cluster_trust(base)
     background.start_aggregator(base, writes.registry, servers)

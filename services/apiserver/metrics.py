@@ -29,7 +29,7 @@ from .http.recording import LABELS, Recorder
 from .reading.watches import Watches
 from .storage import paths
 from .storage.cache import Caches
-from .storage.etcd_timings import Timings
+from .storage.etcd import Etcd
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
@@ -56,7 +56,7 @@ class ApiServerMetrics:
         recorder: Recorder,
         watches: Watches,
         caches: Caches,
-        timings: Timings,
+        etcd: Etcd,
         version: Mapping[str, str],
         webhooks: WebhookMetrics,
         flow_control: FlowControl,
@@ -70,7 +70,8 @@ class ApiServerMetrics:
         self._recorder = recorder
         self._watches = watches
         self._caches = caches
-        self._store_timings = timings
+        self._store_timings = etcd.timings
+        self._store_watches = etcd.watches
         self._version = version
         self._webhook_metrics = webhooks
         self._flow_control = flow_control
@@ -79,6 +80,7 @@ class ApiServerMetrics:
         yield from self._request_metrics()
         yield from self._load_metrics()
         yield from self._storage_metrics()
+        yield from self._store_watches.metrics()
         yield from self._webhook_metrics.collect()
         yield labelled(
             "aggregator_unavailable_apiservice",

@@ -53,6 +53,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status = StatusServer(rpc, tls, authorize_request, metrics.collect, tasks, clock)
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
+    tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
     context = ControllerContext(
         client=client,
         own_client=client,

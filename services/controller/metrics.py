@@ -45,7 +45,7 @@ class ControllerMetrics:
         controllers = controllers_of(self._client.progress)
         yield from queue_metrics((controller.name, controller.queue) for controller in controllers)
         yield from self._zone_metrics()
-        yield from self._client.requests.metrics(self._apiserver)
+        yield from self._client.metrics(self._apiserver)
         if self._elected is not None:
             yield from self._elected.metrics()
 

@@ -163,6 +163,7 @@ async def start(
     )
 
     shared.informers.start()
+    tasks.create_task(client.watches.report(server.health), name="stale-watches")
     _start_pod_tasks(shared, pod_parts, tasks)
 
     host_ports = HostPorts(manager.pods, actions.addresses, shares_network=runtime.shares_network)

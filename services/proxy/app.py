@@ -149,6 +149,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     RoutesServicer(client, listeners, proxy.load, proxy.outliers).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
+    tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
 
     firewall = Firewall(config)
     lifecycle = Lifecycle(proxy, follower, listeners, http_routes, dns=dns, rpc=rpc, status=status)

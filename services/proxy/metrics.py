@@ -89,4 +89,4 @@ class ProxyMetrics:
             "Open connections of clients and backends.",
             self._engine.connections,
         )
-        yield from self._client.requests.metrics(self._apiserver)
+        yield from self._client.metrics(self._apiserver)

@@ -105,6 +105,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
     await status.start()
     informers.start()  # also on standby, so that a new leader's cache and queue are current
+    tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
     tasks.create_task(recorder.run(), name="events")
     tasks.create_task(
         elected.run(lead) if config.leader_elect else scheduler.run(), name="leadership"

@@ -46,7 +46,7 @@ class SchedulerMetrics:
             ("type",),
             [((kind,), size) for kind, size in sizes.items()],
         )
-        yield from self._client.requests.metrics(self._apiserver)
+        yield from self._client.metrics(self._apiserver)
         if self._elected is not None:
             yield from self._elected.metrics()
 

@@ -173,6 +173,7 @@ class Servicer(pb_grpc.ObjectsServicer):
         broken = self._fake.broken
         self._fake.watchers.add(changed)
         try:
+            await context.send_initial_metadata(())
             while not broken.is_set():
                 changed.clear()
                 events = [*self._store.events(target, selection, current_revision)]

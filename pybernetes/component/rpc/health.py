@@ -19,10 +19,12 @@ class Health(health_pb2_grpc.HealthServicer):
         self._status: dict[str, int] = {"": health_pb2.HealthCheckResponse.NOT_SERVING}
         self._changed = asyncio.Event()
         self.is_draining = False
+        self.stale_reason = ""
+        """Why the process's watches are stale; "" if they are not."""
 
     @property
     def is_serving(self) -> bool:
-        """Whether the process is SERVING."""
+        """Whether the process serves requests, even if with stale watches."""
         return self._status[""] == health_pb2.HealthCheckResponse.SERVING
 
     def end(self) -> None:
@@ -42,7 +44,23 @@ class Health(health_pb2_grpc.HealthServicer):
         if "" in services:
             # Tell the supervisor that started this process.
             activation.notify(activation.SERVING if serving else activation.NOT_SERVING)
-        # Wake the current watchers, and create a fresh event for the next change.
+        self._wake_watchers()
+
+    def set_stale(self, reason: str) -> None:
+        """Report the whole process as NOT_SERVING to clients, until the reason is "" again.
+
+        To the supervisor, the process still serves.
+        """
+        self.stale_reason = reason
+        self._wake_watchers()
+
+    def _reported_status(self, service: str) -> int:
+        if service == "" and self.stale_reason:
+            return health_pb2.HealthCheckResponse.NOT_SERVING
+        return self._status.get(service, health_pb2.HealthCheckResponse.SERVICE_UNKNOWN)
+
+    def _wake_watchers(self) -> None:
+        """Wake the current watchers, and create a fresh event for the next change."""
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -52,7 +70,7 @@ class Health(health_pb2_grpc.HealthServicer):
         """Return the current status; NOT_FOUND for an unknown service."""
         if request.service not in self._status:
             await context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service {request.service!r}")
-        return health_pb2.HealthCheckResponse(status=self._status[request.service])
+        return health_pb2.HealthCheckResponse(status=self._reported_status(request.service))
 
     async def Watch(
         self, request: health_pb2.HealthCheckRequest, context: Context
@@ -61,9 +79,7 @@ class Health(health_pb2_grpc.HealthServicer):
         last = None
         while True:
             changed = self._changed  # taken before the yield, so that no change is missed
-            status = self._status.get(
-                request.service, health_pb2.HealthCheckResponse.SERVICE_UNKNOWN
-            )
+            status = self._reported_status(request.service)
             if status != last:
                 last = status
                 yield health_pb2.HealthCheckResponse(status=status)

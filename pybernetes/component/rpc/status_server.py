@@ -55,7 +55,10 @@ class StatusServer:
         self._authorize = None if tls is None else admit
         self._metrics = Metrics(collect)
         self._liveness = HealthChecks({"ping": _check_ping})
-        self._readiness = HealthChecks({"ping": _check_ping, "serving": self._check_serving})
+        self._readiness = HealthChecks(
+            {"ping": _check_ping, "serving": self._check_serving},
+            readyz_checks={"watches": lambda: rpc.health.stale_reason},
+        )
         self._health_checks = {
             "healthz": self._readiness,
             "readyz": self._readiness,

@@ -170,18 +170,23 @@ class Watch:
             for batch in self.initial_batches():
                 yield batch
             self.listen(wake.set)
+            sent_s = loop.time()
             while True:
-                wake_at = min(self.deadline, loop.time() + BOOKMARK_INTERVAL_S)
+                wake_at = min(self.deadline, sent_s + BOOKMARK_INTERVAL_S)
                 try:
                     async with asyncio.timeout_at(wake_at):
                         await wake.wait()
                 except TimeoutError:
                     yield self.bookmark()
+                    sent_s = loop.time()
                     if loop.time() >= self.deadline:
                         return
                     continue
                 wake.clear()
-                yield self.take()
+                items = self.take()
+                yield items
+                if items:  # an empty batch must not put off the bookmark, which clients expect
+                    sent_s = loop.time()
                 if self.must_end:
                     return
         finally:

@@ -7,6 +7,7 @@ write was ours.
 """
 
 import asyncio
+import math
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import grpc
 
 from pybernetes.component.rpc.transports import Pair
+from pybernetes.component.stale_watches import Watches, WatchState
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import (
     NO_QUORUM,
@@ -154,6 +156,9 @@ class Etcd:
         self.encryption = encryption
         self._members = [Member(address, tls, pair) for address in servers]
         self.member_count = len(servers)
+        self.watch_state = WatchState("the store", silent_max_s=math.inf)
+        """The state of the watch that feeds the caches. The store leaves an idle one silent."""
+        self.watches = Watches()
         self.has_quorum = True
         """Whether the store has quorum.
 

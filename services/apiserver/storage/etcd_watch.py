@@ -7,7 +7,7 @@ stays with one *member*, a server of the etcd cluster. etcd splits a large respo
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -71,6 +71,20 @@ class EtcdWatch:
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """Yield batches forever. Raises CompactedError, or Unavailable: then reopen the watch."""
+        state = self._etcd.watch_state
+        try:
+            async with aclosing(self._receive_batches()) as batches:
+                async for batch in batches:
+                    state.record_data()
+                    yield batch
+        except ApiError as error:
+            state.record_end(error.message)
+            raise
+        except CompactedError:
+            state.record_end("the caches are being reloaded, after a compaction")
+            raise
+
+    async def _receive_batches(self) -> AsyncGenerator[Batch, None]:
         unfinished: list[Change] = []  # changes of a revision that the next fragment may continue
         try:
             self._has_ordered_progress = has_ordered_progress(await self._member.version())
@@ -82,6 +96,7 @@ class EtcdWatch:
                 if response.canceled:
                     raise _cancel_error(response)
                 if response.created:
+                    self._etcd.watch_state.record_open()
                     continue
                 batch, unfinished = _assemble_batch(response, unfinished)
                 if unfinished and not batch.changes:

@@ -77,7 +77,7 @@ def build_servers(
         recorder=recorder,
         watches=base.watches,
         caches=base.caches,
-        timings=base.etcd.timings,
+        etcd=base.etcd,
         version=version_of(base.served.release),
         webhooks=webhook_metrics,
         flow_control=flow_control,

@@ -85,7 +85,7 @@ class _Child:
     def record_state(self, state: str) -> None:
         """Record a state that the worker reported; each report is also a heartbeat."""
         self.health.heartbeat()
-        if state != activation.ALIVE:  # ALIVE is only a heartbeat
+        if state in (activation.SERVING, activation.NOT_SERVING):
             self.state = state
         if state == activation.SERVING:
             self.health.has_served = True

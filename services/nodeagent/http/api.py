@@ -7,6 +7,7 @@ Source: kubelet, pkg/kubelet/server/server.go.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
@@ -87,7 +88,8 @@ class KubeletApi:
     def routes(self) -> Mapping[str, Route]:
         """The handlers, by first path segment."""
         return {
-            "healthz": self._serve_healthz,
+            "healthz": partial(self._serve_health, "healthz"),
+            "readyz": partial(self._serve_health, "readyz"),
             "pods": self._list_route(self._all_pods),
             "runningpods": self._list_route(self._running_pods),
             "stats": self._serve_stats,
@@ -103,10 +105,10 @@ class KubeletApi:
             "debug": self._refuse_debug,
         }
 
-    async def _serve_healthz(
-        self, request: Request, reply: Reply, segments: list[str]
+    async def _serve_health(
+        self, endpoint: str, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
-        response = self._health.respond("healthz", segments, Query(request.query))
+        response = self._health.respond(endpoint, segments, Query(request.query))
         if response is None:
             return NOT_FOUND
         status, text = response

@@ -65,7 +65,7 @@ async def serve(
         await rpc.start()
         return rpc.drain
     request_metrics = Requests()
-    client_metrics = partial(client.requests.metrics, config.apiserver)
+    client_metrics = partial(client.metrics, config.apiserver)
     own_metrics = OwnMetrics(
         actions=actions,
         pods=pods.pods,
@@ -84,7 +84,10 @@ async def serve(
         ),
         claims=PvcMetrics(runtime, pods.pods),
         # Each check returns what is wrong, or "" if it passes.
-        health=HealthChecks({"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault}),
+        health=HealthChecks(
+            {"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault},
+            readyz_checks={"watches": lambda: rpc.health.stale_reason},
+        ),
         configuration=configuration(config, settings),
         own_metrics=own_metrics.collect,
         probes=counts.probes,

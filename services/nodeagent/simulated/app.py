@@ -62,6 +62,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
             fault_enforcer.serving(config.node_faults, fault_directory.SIMULATED, enforcer, tasks)
         )
     informers.start()
+    tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
     await tasks.create_task(nodes.register(), name="register")
     tasks.create_task(nodes.run(), name="nodes")
     tasks.create_task(pods.run(), name="pods")

@@ -9,6 +9,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import list_and_watch
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.reflector import Cursor, Watch
+from pybernetes.component.stale_watches import WatchState
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
@@ -49,6 +50,7 @@ class Feed:
         self._handler = handler
         self._rng = rng
         self._cursor = Cursor()
+        self._watch_state = WatchState("pods")
         # Others wait through `progress` until this process has caught up with a revision. It reads
         # `name` and `revision`, and checks them again after each `moved()`.
         client.progress.follow(self)
@@ -60,7 +62,11 @@ class Feed:
 
     async def run(self) -> None:
         """List and watch pods until cancelled."""
-        await list_and_watch(self._cursor, self._list_or_watch, _log_interruption, self._rng)
+        state = self._watch_state
+        with self._client.watches.tracking(state):
+            await list_and_watch(
+                self._cursor, state, self._list_or_watch, _log_interruption, self._rng
+            )
 
     async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
@@ -95,7 +101,12 @@ class Feed:
     async def _watch(self, version: str) -> bool:
         """Deliver events until the watch ends; return whether there were any."""
         has_events = False
-        events = self._client.watch(Pod, resource_version=version, field_selector=SCHEDULED)
+        events = self._client.watch(
+            Pod,
+            resource_version=version,
+            field_selector=SCHEDULED,
+            on_open=self._watch_state.record_open,
+        )
         async with aclosing(events):
             async for event in events:
                 has_events = True
@@ -108,6 +119,7 @@ class Feed:
 
     def _advance_to(self, version: str) -> None:
         self._cursor.advance(version)
+        self._watch_state.record_data()
         self._client.progress.moved()
 
 

@@ -76,6 +76,7 @@ async def start(
     )
     rpc = RpcServer(config.listen, tls)
     serve_progress(progress, rpc)
+    tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
     await observed.start()
     for provider in providers:
         tasks.create_task(provider.run(), name="provider")

@@ -5,12 +5,16 @@ import weakref
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
+import pytest
+
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.writes import SWEEP_KEYS_MIN, Writes
+from pybernetes.component import stale_watches
 from pybernetes.machinery import errors
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 
 class Log:
@@ -96,6 +100,20 @@ async def test_broken_watch_resumes_without_a_relist(
         fake.break_watches()
         fake.put(Pod, pod("b"))
         await log.watch_until(lambda changes: ("added", "b") in changes)
+        assert [call[0] for call in fake.calls].count("List") == 1
+
+
+async def test_cache_is_stale_until_an_idle_watch_is_open_again(
+    client: ObjectsClient, fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stale_watches, "STALE_AFTER_S", 0.05)
+    monkeypatch.setattr(stale_watches, "SHORT_WATCH_S", 0.01)
+    async with running_informer(client):
+        await fake.stop()
+        staleness = await eventually(client.watches.staleness)
+        assert staleness.reason.startswith("cannot watch pods: ")
+        await fake.start()
+        await eventually(lambda: client.watches.staleness() is None)
         assert [call[0] for call in fake.calls].count("List") == 1
 
 
