@@ -13,7 +13,7 @@ import signal
 import sys
 import traceback
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
@@ -132,6 +132,7 @@ def _add_engine_options(parser: argparse.ArgumentParser) -> None:
 
 
 def _explore(arguments: argparse.Namespace) -> int:
+    from pybernetes.cluster.watcher import Watcher
     from pybernetes.testbed import junit
     from pybernetes.testbed.explore.scenario import ExploreError
 
@@ -142,7 +143,8 @@ def _explore(arguments: argparse.Namespace) -> int:
         if junit_file:
             junit_file.parent.mkdir(parents=True, exist_ok=True)
             junit_file.write_bytes(junit.of_error(scenario_name, "the exploration was interrupted"))
-        report = _run_exploration(arguments)
+        with closing(Watcher()):
+            report = _run_exploration(arguments)
         print(report.text)
         if junit_file:
             junit_file.write_bytes(junit.of_report(scenario_name, report))

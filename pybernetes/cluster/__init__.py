@@ -27,6 +27,7 @@ How it runs:
     cleanup                           stops the pods, and undoes the changes to the host
     remains, titles                   find and remove what is left, without any file
     in_process                        runs all services in one event loop instead, for tests
+    watcher, abandoned                clean up after a test process that was killed
 
 What the host allows:
     preflight, platforms              the checks before a start

@@ -1,6 +1,6 @@
 """Cluster access: the Pybernetes client for objects, and HTTP for logs and exec."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -49,11 +49,13 @@ class Access:
         opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
         return cls(await stack.enter_async_context(opening))
 
-    async def create_namespace(self, prefix: str) -> tuple[str, int]:
+    async def create_namespace(
+        self, prefix: str, annotations: Mapping[str, str]
+    ) -> tuple[str, int]:
         """Create a namespace and its default ServiceAccount; return its name and revision."""
         from pybernetes.api.core_v1 import Namespace, ServiceAccount
 
-        request = {"metadata": {"generateName": f"{prefix}-"}}
+        request = {"metadata": {"generateName": f"{prefix}-", "annotations": dict(annotations)}}
         meta = (await self.client.create(Namespace, request)).metadata
         with suppress(AlreadyExists):  # the ServiceAccount controller was faster
             await self.client.create(ServiceAccount, {"metadata": {"name": "default"}}, meta.name)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pybernetes.cluster import data_dirs, launch, run_dir
+from pybernetes.cluster import data_dirs, launch, run_dir, watcher
 from pybernetes.cluster.ports import reserved_port
 from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, HOST, IMAGES, format_flags
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load
@@ -62,7 +62,8 @@ class Clusters:
 
     Call it for an in-process cluster, or use `in_processes` or `existing`. `close` stops the
     clusters that are still running. `kubernetes_version` and `strict` are the defaults for new
-    clusters. What the clusters have to report is added to `summary`.
+    clusters. What the clusters have to report is added to `summary`. With `keeps_namespaces`, a
+    killed run leaves the namespaces of its tests in an existing cluster.
     """
 
     def __init__(
@@ -72,7 +73,9 @@ class Clusters:
         *,
         strict: bool = False,
         summary: Summary | None = None,
+        keeps_namespaces: bool = False,
     ) -> None:
+        self._keeps_namespaces = keeps_namespaces
         self._is_strict_by_default = strict
         self._summary = summary or Summary()
         self._directory = directory
@@ -308,12 +311,21 @@ class Clusters:
     def existing(self, kubeconfig: Path) -> "Cluster":
         """Return the running cluster of a kubeconfig; closing the result does not stop it."""
         home = kubeconfig.parent
+        add = partial(self._add, kubeconfig, self._directory, annotations=self._borrow(kubeconfig))
         if data_dirs.is_in_docker(home):
             from pybernetes.operations.in_docker import container
 
-            return self._add(kubeconfig, self._directory, container=container.of(home).name)
+            return add(container=container.of(home).name)
         spec = load(home) if (home / "cluster.json").exists() else None
-        return self._add(kubeconfig, self._directory, spec=spec)
+        return add(spec=spec)
+
+    def _borrow(self, kubeconfig: Path) -> dict[str, str]:
+        """Show an existing cluster to the watcher; return the annotations for tests' namespaces."""
+        if self._keeps_namespaces:
+            return {}
+        link = self._directory / f"{watcher.BORROWED}{next(self._directory_numbers)}"
+        link.symlink_to(kubeconfig.absolute())
+        return {watcher.SESSION_ANNOTATION: self._directory.name}
 
     def claim_node_faults(self) -> Iterator[Callable[[], None]]:
         """For the plugin: yield the teardowns of the node faults since the last call."""

@@ -8,6 +8,7 @@ no stash, no new-style hook wrapper, and no annotation is evaluated.
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Generator, Iterator
@@ -171,11 +172,13 @@ def pyb_factory(
 ) -> Iterator[Clusters]:
     """A factory for additional clusters; each stops with its `with` block or with the session."""
     require_unix()
+    from pybernetes.cluster.watcher import Watcher
     from pybernetes.services.nodeagent.host import private_dirs
 
     from .clusters import Clusters
 
-    directory = tmp_path_factory.mktemp("pybernetes")
+    # With --basetemp, the next run would reuse a fixed name while this one is being cleaned up.
+    directory = tmp_path_factory.mktemp(f"pybernetes-{os.urandom(4).hex()}", numbered=False)
     # Pods that run on the host's files must not see this directory, or any cluster created in it.
     private_dirs.register(directory)
     clusters = Clusters(
@@ -183,11 +186,14 @@ def pyb_factory(
         _pyb_version,
         strict=pytestconfig.getoption("--pyb-strict"),
         summary=_summary_of(pytestconfig),
+        keeps_namespaces=pytestconfig.getoption("--pyb-keep"),
     )
+    watcher = Watcher(directory)
     _factories[pytestconfig] = clusters
     yield clusters
     del _factories[pytestconfig]
     clusters.close()
+    watcher.close()  # not after a teardown that has failed, or was interrupted
 
 
 @pytest.fixture(scope="session")

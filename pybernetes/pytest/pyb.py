@@ -8,7 +8,7 @@ A cluster has *settled* when none of its components has work left.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -65,10 +65,12 @@ class Cluster:
         container: str = "",
         clock: clocks.Clock | None = None,
         summary: Summary | None = None,
+        annotations: Mapping[str, str] = {},
     ) -> None:
         """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
 
         `life` completes when the cluster has stopped for any reason; `end` stops the cluster.
+        Each new namespace gets the `annotations`.
         """
         self.kubeconfig = kubeconfig
         """The administrator's kubeconfig."""
@@ -82,6 +84,7 @@ class Cluster:
         self._life = life
         self._clock = clock
         self._end = end
+        self._annotations = annotations
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
         self._components: Components | None = None
@@ -97,7 +100,7 @@ class Cluster:
         As a context manager, the result deletes the namespace on exit.
         """
         access = self.run(self.access())
-        return Pyb(Namespace(self, *self.run(access.create_namespace(name))))
+        return Pyb(Namespace(self, *self.run(access.create_namespace(name, self._annotations))))
 
     def in_namespace(self, name: str) -> "Pyb":
         """Return a `Pyb` for an existing namespace. Raises NotFound."""

@@ -11,18 +11,18 @@ import os
 import signal
 import socket
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from tempfile import mkdtemp
 
 import uvloop
 
-from pybernetes.cluster import forks, preload, programs
+from pybernetes.cluster import abandoned, forks, preload, programs, watcher
 from pybernetes.cluster.errors import ClusterError, without_log_path
 from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
 from pybernetes.engine.host.container_files import remove
+from pybernetes.linux import temporary
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.services.nodeagent.host import private_dirs
@@ -87,8 +87,9 @@ def main() -> None:
     for name in IMPORTED_LATE:
         import_module(f"pybernetes.{name}")
     gc.freeze()  # so that collections in the workers do not copy the shared pages
-    directory = Path(mkdtemp(prefix="pybernetes-clusters-"))
+    directory = temporary.create(prefix="pybernetes-clusters-").resolve()
     workers: list[int] = []
+    has_real_pods = True
     try:
         if WORKER in sys.argv:
             sys.exit(_run_worker(os.dup(sys.stdin.fileno()), directory))
@@ -105,11 +106,13 @@ def main() -> None:
                     sys.stderr.write(f"pybernetes: cannot fork: {error.strerror}\n")
                 os.close(descriptor)
         if command == KILL:
+            has_real_pods = False
             for pid in workers:
                 os.kill(pid, signal.SIGKILL)
     finally:
-        for pid in workers:
-            forks.wait(pid)
+        exit_codes = [forks.wait(pid) for pid in workers]
+        if has_real_pods and any(exit_codes):  # a worker that was killed has left its pods
+            abandoned.remove_clusters(directory)
         remove(directory)
         # Unregister the nodes' private directories, which are gone. If the registry cannot be
         # accessed, nothing was registered in it either.
@@ -118,4 +121,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with closing(watcher.Watcher()):
+        main()

@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
+from pybernetes.cluster.watcher import Watcher
 from pybernetes.component.run import Service
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.services.apiserver.config import Config
@@ -21,6 +22,7 @@ async def start(
     envtest does not share the key of its client CA, so the controllers' certificate needs another
     CA.
     """
+    resources.callback(Watcher().close)
     directory = resources.enter_context(temporary_directory(prefix="pybernetes-envtest-"))
     client = issue(
         make_ca(directory),
