@@ -73,7 +73,8 @@ def _measure(cases: list[Case], jobs: int) -> dict[Activity, float]:
     """Return the duration of each activity, from one undisturbed run."""
     samples = {case.activity: replace(case, victim=None) for case in cases}
     durations_s = {}
-    for case, outcome in _run_all(samples.values(), lambda _, player: player.measure(), jobs):
+    results = list(_run_all(samples.values(), lambda _, player: player.measure(), jobs))
+    for case, outcome in results:
         print(f"{case.activity}: {outcome.failure or f'{outcome.value:.2f} s'}", flush=True)
         if outcome.failure:
             sys.exit(f"seed {case.seed} fails without an interruption")

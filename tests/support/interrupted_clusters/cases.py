@@ -99,11 +99,12 @@ def draw(seed: int) -> Case:
     activity = rng.choice(activities)
     is_strict = has_pod_networks and rng.random() < 0.15
     has_two_nodes = activity is Activity.NODE_FAULT or rng.random() < 0.25
+    needs_images = is_strict or mode is Mode.TRACED or activity is Activity.BUILD
     return Case(
         seed=seed,
         mode=mode,
         is_strict=is_strict,
-        has_images=is_strict or mode is Mode.TRACED or rng.random() < 0.5,
+        has_images=needs_images or rng.random() < 0.5,
         nodes=2 if has_two_nodes else 1,
         stores=3 if rng.random() < 0.1 else 1,
         activity=activity,
