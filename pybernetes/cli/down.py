@@ -1,6 +1,7 @@
 """The command `pybernetes down`."""
 
 import argparse
+import shutil
 
 from pybernetes.cluster import (
     data_dirs,
@@ -31,7 +32,7 @@ def add_command(commands: Commands) -> None:
 def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
     if not (directory.exists() or remains.exist(directory) or systemd.find(directory)):
-        _print_no_cluster(arguments)
+        _down_in_docker_without_files(arguments)
         return 0
     with directory_lock.held(directory):
         if data_dirs.exists(directory):
@@ -57,12 +58,25 @@ def _down_without_spec(arguments: argparse.Namespace) -> None:
         print(f"The cluster is down. Its files in {directory} had been deleted.")
     else:
         load(directory)  # refuses a directory with other content
-        _print_no_cluster(arguments)
+        _down_in_docker_without_files(arguments)
 
 
-def _print_no_cluster(arguments: argparse.Namespace) -> None:
-    hint = sudo_hint(arguments) + running_clusters_hint(arguments, ["down"])
-    print(f"There is no cluster in {data_dir(arguments)}; nothing to stop.{hint}")
+def _down_in_docker_without_files(arguments: argparse.Namespace) -> None:
+    """Stop the container of `up --in-docker` that is named after the directory, if there is one."""
+    from pybernetes.operations.in_docker import container
+
+    directory = data_dir(arguments)
+    orphan = container.of(directory)
+    if not shutil.which("docker") or orphan.inspect() is None:
+        hint = sudo_hint(arguments) + running_clusters_hint(arguments, ["down"])
+        print(f"There is no cluster in {directory}; nothing to stop.{hint}")
+        return
+    orphan.stop()
+    # The volume is not provably abandoned, since a moved directory keeps using it.
+    print(
+        f"The cluster is down. Its files in {directory} were deleted or moved, so its data stays."
+        f" To delete that, run `docker rm {orphan.name} && docker volume rm {orphan.name}`."
+    )
 
 
 def _down_with_spec(arguments: argparse.Namespace) -> None:

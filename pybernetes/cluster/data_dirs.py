@@ -149,7 +149,11 @@ def find() -> Iterator[Found]:
 
 def find_all() -> Iterator[Found]:
     """Like `find`, but also yield the clusters that have lost their supervisor or their files."""
-    running_directories = remains.data_directories()
+    running_directories = {
+        directory
+        for directory in remains.data_directories()
+        if is_in_scope(directory) and not _is_in_process(directory)
+    }
     clusters = {cluster.directory: cluster for cluster in find()}
     for directory in (*_places_in_home(), *sorted(running_directories)):
         is_cluster = directory in running_directories or leftover_files.are_ours(directory)
@@ -159,6 +163,11 @@ def find_all() -> Iterator[Found]:
         has_files = exists(cluster.directory) and cluster.state in ("up", "unsupervised")
         is_orphaned = cluster.directory in running_directories and not has_files
         yield replace(cluster, is_orphaned=is_orphaned)
+
+
+def _is_in_process(directory: Path) -> bool:
+    """Return whether a directory is an `in_process` cluster's, which never has a cluster.json."""
+    return os.path.islink(directory / "pki") and not exists(directory)
 
 
 def _places_in_home() -> list[Path]:

@@ -34,6 +34,8 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     private_dirs.prune()  # unregisters the directories that no longer hold data
     if keeps_directory:
         return
+    if (directory / CLUSTERS).is_dir():  # empty if a named cluster was deleted with `rm`
+        _remove_if_unused(directory / CLUSTERS)
     _remove_if_unused(directory)
     if directory.parent.name == CLUSTERS:  # a named cluster, perhaps the last one
         _remove_if_unused(directory.parent)

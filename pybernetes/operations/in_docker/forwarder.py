@@ -6,7 +6,8 @@ wanted port in the container. On the pseudo-port `tunnel.REPORTS`, an agent in t
 reports, one per line: `{"ports": [listening ports], "files": {name: content}}`.
 
 The forwarder holds the data directory's lock, which marks the cluster as running, and exits when
-the container stops. Its arguments are `DATA_DIR TUNNEL_PORT`.
+the container stops. If the lock file is deleted, the forwarder stops the container, as a supervisor
+would kill its cluster. Its arguments are `DATA_DIR TUNNEL_PORT`.
 """
 
 import asyncio
@@ -25,13 +26,14 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.linux.files import replace_file
 
-from . import ports, tunnel
+from . import container, ports, tunnel
 
 REPORT_BYTES_MAX = 4 << 20
 FIRST_REPORT_TIMEOUT_S = 60
 CONNECT_RETRY_S = 0.2
 CONNECT_TIMEOUT_S = 30
 """An engine in a VM, such as colima, opens a published port seconds after the container starts."""
+LOCK_CHECK_INTERVAL_S = 1.0
 
 
 class Forwarder:
@@ -39,6 +41,7 @@ class Forwarder:
 
     def __init__(self, directory: Path, tunnel_port: int, token: str) -> None:
         self._directory = directory
+        self._container = container.of(directory)
         self._tunnel_port = tunnel_port
         self._token = token
         self._files: dict[str, str] = {}
@@ -58,11 +61,26 @@ class Forwarder:
             print("ready", flush=True)
             # This closes the pipe that `up` reads, and sends any later output to stderr.
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
-            async for line in reader:
-                try:
-                    await self._apply_report(line)
-                except (OSError, ClusterError) as error:  # on a full disk, ports keep working
-                    print(error, file=sys.stderr)
+            async with asyncio.TaskGroup() as tasks:
+                guard = tasks.create_task(self._stop_container_if_lock_is_deleted())
+                await self._apply_reports(reader)
+                guard.cancel()
+
+    async def _apply_reports(self, reader: asyncio.StreamReader) -> None:
+        async for line in reader:
+            try:
+                await self._apply_report(line)
+            except (OSError, ClusterError) as error:  # on a full disk, ports keep working
+                print(error, file=sys.stderr)
+
+    async def _stop_container_if_lock_is_deleted(self) -> None:
+        """Stop the container once no command can find it through files any more.
+
+        Its volume stays: the data directory may have been moved to another file system.
+        """
+        while not run_dir.is_lock_deleted():  # noqa: ASYNC110 (macOS has no inotify)
+            await asyncio.sleep(LOCK_CHECK_INTERVAL_S)
+        await asyncio.to_thread(self._container.stop)
 
     async def first_report(self) -> tuple[tunnel.Stream, bytes]:
         """Wait until the agent is reachable; return its stream and first report. Raises OSError."""
@@ -101,6 +119,8 @@ class Forwarder:
 
     async def _apply_report(self, line: bytes) -> None:
         """Copy the reported files if they have changed, and listen on the reported ports."""
+        if run_dir.is_lock_deleted():
+            return  # the files must not come back
         report = json.loads(line)
         if report["files"] != self._files:
             self._copy_files(report["files"])
@@ -153,5 +173,5 @@ if __name__ == "__main__":
         run_dir.lock(Path(sys.argv[1], "run"))
         token = os.environ[tunnel.TOKEN_VARIABLE]
         asyncio.run(Forwarder(Path(sys.argv[1]), int(sys.argv[2]), token).run())
-    except (OSError, ClusterError) as error:
-        sys.exit(str(error) or "no response")
+    except* (OSError, ClusterError) as errors:
+        sys.exit(str(errors.exceptions[0]) or "no response")

@@ -110,6 +110,7 @@ def test_cluster_in_docker_behaves_like_a_native_cluster(lab):
     check_upgrade(host)
     check_restore(host)
     check_second_cluster(host)
+    check_deleted_directory(host)
 
     host.run("down", "--purge")
     assert not machine.data_dir.exists()
@@ -235,6 +236,24 @@ def check_restore(host):
     assert machine.run("docker", "ps", "--quiet") == ""
     host.run("restore", archive)
     host.wait_for_page(80)
+
+
+def check_deleted_directory(host):
+    machine = host.machine
+    directory = machine.data_dir / "clusters/wiped"
+    running = ("docker", "ps", "--filter=name=pybernetes-wiped", "--format={{.Names}}")
+    host.create("--name=wiped")
+    name = machine.run(*running).strip()
+    machine.run("rm", "-r", directory)
+    until(lambda: machine.run(*running), "")
+
+    host.create("--name=wiped")
+    machine.kill(run_dir.locked_by(directory / "run"))
+    machine.run("rm", "-r", directory)
+    assert f"docker volume rm {name}" in host.run("down", "--purge", "--name=wiped")
+    assert machine.run(*running) == ""
+    machine.run("docker", "rm", name)
+    machine.run("docker", "volume", "rm", name)
 
 
 def check_second_cluster(host):
