@@ -24,7 +24,9 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     dns, gateway          the DNS server; the HTTP data plane
     relay                 listeners and the TCP and UDP data plane
     network, firewall     the kernel's routes; its packet filter
-    config, tasks, core   flags; task lifetimes; pure tables and parsers
+    config, tasks         flags; task lifetimes
+    saved_files           writes files in the background, in the same layer
+    core                  pure tables and parsers
 
 `routes`, `policy` and `faults` are imported when first needed.
 

@@ -80,6 +80,7 @@ from .relay.listeners import Listeners
 from .relay.sockets import HighPorts, Network, is_local_address
 from .routes.trigger import Trigger
 from .routes.wiring import Proxy
+from .saved_files import SavedFiles
 from .servicer import RoutesServicer
 from .sync.failure_events import FailureEvents
 from .sync.follower import Follower
@@ -137,7 +138,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     dns = _create_dns_servers(proxy, routing.zone, rootless)
     if both_networks is not None:
         both_networks.relay_egress(proxy.engine, listeners, config)
-    policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
+    policies = Policies(
+        config, client, proxy.informers, proxy.events, network, listeners, proxy.files
+    )
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
     await resources.enter_async_context(_serving_faults(proxy, routing, rootless))
@@ -164,6 +167,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         proxy.writers.start(renew(config.kubeconfig, tls, client, clock), "renewal")
     tasks.create_task(proxy.events.run(), name="events")
     proxy.writers.start(follower.save(), "save")
+    proxy.writers.start(proxy.files.run(), "files")
     proxy.writers.start(policies.run(follower.synced), "policies")
     listeners.on_release = http_routes.on_port_released
     tasks.create_task(lifecycle.run(predecessor, firewall.opened), name="lifecycle")
@@ -190,6 +194,7 @@ def _create_shared_parts(
         events=events,
         tasks=tasks,
         writers=Writers(tasks),
+        files=SavedFiles(),
         engine=engine,
         load=load,
         outliers=outliers,
@@ -261,7 +266,11 @@ def _create_dns_servers(
     if not config.dns_address:
         return []
     network = proxy.engine.network
-    servers = [configure_dns(config, zone, network, proxy.informers, proxy.events, proxy.tasks)]
+    servers = [
+        configure_dns(
+            config, zone, network, proxy.informers, proxy.events, proxy.tasks, proxy.files
+        )
+    ]
     if rootless is not None and config.strict:
         servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
     return servers

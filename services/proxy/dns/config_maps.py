@@ -16,7 +16,6 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.formats import coredns
-from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 
 from ..config import Config
@@ -24,6 +23,7 @@ from ..core import stub_domains, wire
 from ..core.custom_names import CustomNames, forwarding_of
 from ..core.resolvers import Forwarding
 from ..core.zone import Zone
+from ..saved_files import SavedFiles
 from .forwarder import Forwarder
 
 log = get_logger("dns")
@@ -44,11 +44,13 @@ class DnsConfig:
         zone: Zone,
         forwarder: Forwarder,
         events: EventRecorder,
+        files: SavedFiles,
     ) -> None:
         """The keys of `saved_paths` and `informers` are the names of the ConfigMaps."""
         self._cluster_domain = config.cluster_domain
         self._own_server = config.dns_address, config.dns_port
         self._saved_paths = saved_paths
+        self._files = files
         self._informers = informers
         self._zone = zone
         self._forwarder = forwarder
@@ -142,11 +144,7 @@ class DnsConfig:
     def _save(self, name: str, data: Mapping[str, str]) -> None:
         if (path := self._saved_paths.get(name)) is None:
             return
-        try:
-            if data:
-                path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-                replace_file(path, msgspec.json.encode(data), 0o666, fsync=False)
-            else:
-                path.unlink(missing_ok=True)
-        except OSError as error:
-            log.warning("cannot save the settings", config_map=name, error=str(error))
+        if data:
+            self._files.replace(path, msgspec.json.encode(data), mode=0o666)
+        else:
+            self._files.delete(path)

@@ -27,6 +27,7 @@ from ..config import Config
 from ..core.answers import decide
 from ..core.zone import Zone
 from ..relay.sockets import Network, Place, needs_root
+from ..saved_files import SavedFiles
 from ..tasks import first_object
 from .datagram_batch import DatagramBatch
 from .forwarder import RESOLVER_TIMEOUT_S, Forwarder, Resolvers, Send
@@ -53,6 +54,7 @@ def configure_dns(
     informers: Informers,
     events: EventRecorder,
     tasks: asyncio.TaskGroup,
+    files: SavedFiles,
 ) -> "DnsServer":
     """Build the DNS server, and start applying its ConfigMaps once one exists."""
     host_resolvers = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
@@ -74,7 +76,7 @@ def configure_dns(
             await first_object(*config_maps.values())
         from .config_maps import DnsConfig
 
-        await DnsConfig(config, saved_files, config_maps, zone, forwarder, events).run()
+        await DnsConfig(config, saved_files, config_maps, zone, forwarder, events, files).run()
 
     # This task starts before the server, so that saved settings apply to the first queries too.
     tasks.create_task(configure(), name="dns-config")

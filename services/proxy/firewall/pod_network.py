@@ -142,7 +142,7 @@ class Firewall:
             try:
                 restrictions = await asyncio.to_thread(self._host_firewall.apply, desired)
                 if restrictions != reported:
-                    self._report(restrictions)
+                    await asyncio.to_thread(self._report, restrictions)
                 last_error = ""
                 reported = restrictions
             except OSError as error:

@@ -38,6 +38,7 @@ from ..core.table import Front
 from ..firewall.nftables import Nftables
 from ..relay.listeners import Listeners
 from ..relay.sockets import Network
+from ..saved_files import SavedFiles
 from .kernel_table import KernelTable
 from .saved import SavedPolicies
 
@@ -101,6 +102,7 @@ class Enforcer:
         listeners: Listeners,
         nftables: Nftables,
         saved_path: Path | None,
+        files: SavedFiles,
     ) -> None:
         pod_cidr = IPv4Network(config.cluster_cidr)
         self._client = client
@@ -110,7 +112,7 @@ class Enforcer:
         self._state = State(pod_cidr, config.dns_address, network.is_local)
         bridge = config.local_bridge if has_host_bridge(config) else ""
         self._kernel_table = KernelTable(nftables, pod_cidr, bridge)
-        self._saved = None if saved_path is None else SavedPolicies(saved_path)
+        self._saved = None if saved_path is None else SavedPolicies(saved_path, files)
         self._changed = asyncio.Event()
         self._table_written = asyncio.Event()
         """Set once the kernel has the table; `_watch_table` then waits for it to disappear."""

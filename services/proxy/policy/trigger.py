@@ -16,6 +16,7 @@ from ..config import Config, has_host_bridge
 from ..firewall.nftables import Nftables
 from ..relay.listeners import Listeners
 from ..relay.sockets import Network
+from ..saved_files import SavedFiles
 from ..tasks import first_object
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ class Policies:
         events: EventRecorder,
         network: Network,
         listeners: Listeners,
+        files: SavedFiles,
     ) -> None:
         """Create the enforcer at once if an earlier run had policies, so that they stay in force.
 
@@ -61,6 +63,7 @@ class Policies:
                 listeners=listeners,
                 nftables=nftables,
                 saved_path=saved_path,
+                files=files,
             )
 
         self._create_enforcer: Callable[[], Enforcer] = create

@@ -11,20 +11,17 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pybernetes.api.core_v1 import Secret
-from pybernetes.linux.files import replace_file
-from pybernetes.logs import get_logger
 from pybernetes.machinery import diagnosed_messages
 from pybernetes.transport import key_pairs
 
 from ..core.gateway.model import Certificate
 from ..core.routes.references import TlsSecret
+from ..saved_files import SavedFiles
 
 DEFAULT_FILE = "ingress-default.pem"
 DEFAULT_NAME = "Pybernetes Ingress default certificate"
 VALIDITY = timedelta(days=3650)
 BACKDATE = timedelta(minutes=5)
-
-log = get_logger("certificates")
 
 
 def parse_secret(secret: Secret) -> TlsSecret | str:
@@ -64,7 +61,7 @@ def _check_loadable(certificate: Certificate) -> Certificate:
     return certificate
 
 
-def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
+def default_certificate(data_dir: Path | None, files: SavedFiles, now: datetime) -> Certificate:
     """Return the default certificate. It is saved, so that a browser's exception stays valid."""
     if data_dir is None:
         return self_signed(now)
@@ -73,11 +70,7 @@ def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
         chain, key_header, key = saved.partition(b"-----BEGIN PRIVATE")
         return _check_loadable(Certificate(chain=chain, key=key_header + key))
     certificate = self_signed(now)
-    try:
-        data_dir.mkdir(parents=True, exist_ok=True)
-        replace_file(data_dir / DEFAULT_FILE, certificate.chain + certificate.key, fsync=False)
-    except OSError as error:
-        log.warning("cannot save the default certificate", error=str(error))
+    files.replace(data_dir / DEFAULT_FILE, certificate.chain + certificate.key)
     return certificate
 
 

@@ -132,7 +132,9 @@ class Ingresses:
         if compiled := self._compiled.values():
             data_dir = self._proxy.config.data_dir
             if self._default_certificate is None:
-                self._default_certificate = default_certificate(data_dir, SystemClock().now())
+                self._default_certificate = default_certificate(
+                    data_dir, self._proxy.files, SystemClock().now()
+                )
             self._ports, self._conflicts = ingress.merge(
                 compiled, self._default_certificate, self._host_cache
             )

@@ -34,8 +34,6 @@ from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import key_of
 from pybernetes.contracts import ingress_ports
-from pybernetes.linux.files import replace_file
-from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -53,8 +51,6 @@ from .writer import Writer
 
 _NOBODY = ""
 """The winner of a port that no owner claims."""
-
-log = get_logger("routes")
 
 
 class _Claim(NamedTuple):
@@ -366,11 +362,7 @@ class Publisher:
         if (directory := self._proxy.config.data_dir) is None:
             return
         urls = {name: owner.urls for name, owner in sorted(self._owners.items()) if owner.urls}
-        try:
-            directory.mkdir(parents=True, exist_ok=True)
-            replace_file(directory / ingress_ports.URLS_FILE, orjson.dumps(urls), fsync=False)
-        except OSError as error:
-            log.warning("cannot save the URLs", error=str(error))
+        self._proxy.files.replace(directory / ingress_ports.URLS_FILE, orjson.dumps(urls))
 
 
 def _ports_for_pods(

@@ -6,7 +6,6 @@ Both may want the same `Front`, which is an address and port to listen on. The L
 """
 
 from collections.abc import Awaitable, Container, Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Service
@@ -46,8 +45,7 @@ class Trigger:
         config = self._proxy.config
         # Remove the file with the Ingress URLs that an earlier run may have left.
         if config.data_dir is not None:
-            with suppress(OSError):  # no such file, or a disk error that the controller reports
-                (config.data_dir / URLS_FILE).unlink()
+            self._proxy.files.delete(config.data_dir / URLS_FILE)
         if serves_ingress(config):
             self._proxy.writers.start(self._start_on_first_ingress(), "ingress-trigger")
             self._proxy.writers.start(self._start_on_gateway_crd(), "gateway-trigger")

@@ -18,6 +18,7 @@ from ..config import Config
 from ..core.balancer import Load
 from ..core.outliers import Outliers
 from ..relay.engine import Engine
+from ..saved_files import SavedFiles
 from ..tasks import Writers
 
 
@@ -55,6 +56,7 @@ class Proxy(NamedTuple):
     informers: Informers
     events: EventRecorder
     tasks: asyncio.TaskGroup
+    files: SavedFiles
     writers: Writers
     """The tasks that change listeners, files, objects or the kernel. An upgrade stops them."""
     engine: Engine

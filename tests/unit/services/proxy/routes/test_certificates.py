@@ -16,6 +16,7 @@ from pybernetes.services.proxy.routes.certificates import (
     parse_secret,
     self_signed,
 )
+from pybernetes.services.proxy.saved_files import SavedFiles
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -34,12 +35,14 @@ def test_tls_secret_needs_a_certificate_and_matching_key() -> None:
     assert "no usable certificate" in parsed(one.chain, b"hello")
 
 
-def test_default_certificate_is_private_and_regenerated_if_corrupt(tmp_path: Path) -> None:
-    first = default_certificate(tmp_path, NOW)
-    assert default_certificate(tmp_path, NOW) == first
+async def test_default_certificate_is_private_and_regenerated_if_corrupt(tmp_path: Path) -> None:
+    files = SavedFiles()
+    first = default_certificate(tmp_path, files, NOW)
+    await files.flush()
+    assert default_certificate(tmp_path, files, NOW) == first
     assert (tmp_path / DEFAULT_FILE).stat().st_mode & 0o077 == 0
     (tmp_path / DEFAULT_FILE).write_bytes(first.chain)
-    assert default_certificate(tmp_path, NOW) != first
+    assert default_certificate(tmp_path, files, NOW) != first
 
 
 @pytest.mark.parametrize("der", ["3000", "3003020163"])

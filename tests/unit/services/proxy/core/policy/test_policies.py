@@ -7,6 +7,7 @@ from pybernetes.services.proxy.core.policy.model import NamedPort
 from pybernetes.services.proxy.core.policy.state import State, Update
 from pybernetes.services.proxy.core.table import Backend, Front
 from pybernetes.services.proxy.policy.saved import SavedPolicies
+from pybernetes.services.proxy.saved_files import SavedFiles
 from tests.support import network_policies as given
 from tests.support.network_policies import DNS, NODE, app, pod, policy
 
@@ -235,21 +236,25 @@ def test_update_and_packet_costs_are_independent_of_the_policy_count():
     assert costs(10) == costs(300)
 
 
-def test_restored_policies_give_the_same_verdicts_and_skip_a_truncated_line(tmp_path):
+async def test_restored_policies_give_the_same_verdicts_and_skip_a_truncated_line(tmp_path):
     path = tmp_path / "policies.json"
     state = cluster(policy("db", app("db"), ingress=[]))
-    saved = SavedPolicies(path)
+    files = SavedFiles()
+    saved = SavedPolicies(path, files)
     saved.save(state, Update())
+    await files.flush()
     update = Update([policy("web", app("db"), ingress=[{"from": [{"podSelector": app("web")}]}])])
     state.apply(update)
     saved.save(state, update)
+    await files.flush()
     path.write_bytes(path.read_bytes() + b"\n[[")
     restored = State(given.PODS, DNS, lambda address: address == NODE)
-    for each in SavedPolicies(path).load():
+    for each in SavedPolicies(path, files).load():
         restored.apply(each)
     assert clients(restored) == [WEB, NODE]
 
     path.write_bytes(b"another boot" + path.read_bytes())
-    assert [*SavedPolicies(path).load()] == []
+    assert [*SavedPolicies(path, files).load()] == []
     saved.save(given.state(), Update())
+    await files.flush()
     assert not path.exists()
