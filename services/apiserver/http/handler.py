@@ -227,6 +227,7 @@ class Handler:
             raise
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)
+            await self._auditor.wait_written()
         if impersonation.is_requested(headers.fields):
             return await self._filters.impersonate(user, headers, access)
         return user

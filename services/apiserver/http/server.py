@@ -134,6 +134,8 @@ class HttpServer:
             recording.record_response(answer)
             if self._auditor is not None:
                 self._auditor.record_response(answer, notes)
+                if isinstance(answer, Response):  # a stream ends later
+                    await self._auditor.end_before_response()
             await self._send(request, reply, answer, extra_headers)
         finally:
             recording.end()

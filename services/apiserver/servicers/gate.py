@@ -163,6 +163,7 @@ class Gate:
                 info = self._request_info(peer, headers, rest_uri())
                 call.event = auditor.begin_event(info, user, access, access.version)
                 call.headers.append(("audit-id", _printable(info.audit_id)))
+                await auditor.wait_written()
             # `accounts_first` is a shortcut for the controllers, which impersonate a ServiceAccount
             # in every call.
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
@@ -189,7 +190,7 @@ class Gate:
             call.release_seats()
             if auditor is not None and call.event is not None:
                 call.event.annotations.update(call.notes.annotations)
-                auditor.end()
+                await auditor.end_before_response()
 
     async def _identify(
         self, peer: Peer, headers: Headers, access: Access, rest_uri: Callable[[], str]

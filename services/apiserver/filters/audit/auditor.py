@@ -11,6 +11,7 @@ request's authorization attributes (verb, resource, name).
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from typing import Any, Final, Protocol
@@ -47,6 +48,10 @@ class Backend(Protocol):
         """Accept events. Never raises."""
         ...
 
+    async def wait_written(self) -> None:
+        """Return once the requests of the accepted events may go on."""
+        ...
+
 
 class Auditor:
     """Records audit events according to the audit policy."""
@@ -71,6 +76,11 @@ class Auditor:
             CURRENT.set(event)
             self._write(event, RECEIVED)
         return event
+
+    async def wait_written(self) -> None:
+        """Wait until the events so far are in the log, if the current request is audited."""
+        if CURRENT.get() is not None:
+            await self._wait_for_backends()
 
     def record_impersonation(self, user: User, constraint: str = "") -> None:
         """Record the impersonated user and the impersonation constraint."""
@@ -155,6 +165,14 @@ class Auditor:
             self._write(event, COMPLETE)
             CURRENT.set(None)
 
+    async def end_before_response(self) -> None:
+        """Like `end`, and wait, so that a client with the response finds the event in the log."""
+        if CURRENT.get() is not None:
+            self.end()
+            task = asyncio.current_task()
+            if task is not None and not task.cancelling():  # otherwise the client has left
+                await self._wait_for_backends()
+
     def record_response_started(self) -> None:
         """Write the ResponseStarted event of a long-running request."""
         event = CURRENT.get()
@@ -168,6 +186,10 @@ class Auditor:
         if not detail.level:  # the audit level "None"
             return None
         return Event(detail, info, user, access, api_version, self._clock.now())
+
+    async def _wait_for_backends(self) -> None:
+        for backend in self._backends:
+            await backend.wait_written()
 
     def _write(self, event: Event, stage: str) -> None:
         entry = event.at(stage, self._clock.now())

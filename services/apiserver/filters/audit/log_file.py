@@ -29,8 +29,13 @@ LOCK_POLL_S: Final = 0.0001
 log = get_logger("audit")
 
 
+def encode(events: Sequence[Json]) -> bytes:
+    """Return a line for each event."""
+    return b"".join(orjson.dumps(event, option=orjson.OPT_APPEND_NEWLINE) for event in events)
+
+
 class LogFile:
-    """Writes audit events synchronously, before the request continues.
+    """The file of audit events. `write` blocks, so `LogWriter` calls it in a thread.
 
     The API server's worker processes share the file: each locks it to write or rotate it. If one
     hangs while it holds the lock, the others must not hang too, because the first worker has to
@@ -60,16 +65,15 @@ class LogFile:
         self._lock_deadline_s: float | None = None
         """When to stop waiting for the lock. Only getting the lock resets it, so we wait once."""
 
-    def write(self, events: Sequence[Json]) -> None:
-        """Append events. On a disk error they are dropped and the error is logged."""
-        data = b"".join(orjson.dumps(event, option=orjson.OPT_APPEND_NEWLINE) for event in events)
+    def write(self, data: bytes) -> None:
+        """Append encoded events. On a disk error they are dropped and the error is logged."""
         try:
             if self._rotates:
                 self._write_rotating(data)
             else:
                 self._append(data)
         except OSError as error:
-            log.error("audit events lost", events=len(events), why=str(error))
+            log.error("audit events lost", events=data.count(b"\n"), why=str(error))
 
     async def close(self) -> None:
         if self._path != Path("-"):

@@ -14,6 +14,7 @@ from ...settings.options import AuditOptions
 from ...settings.settings_file import load, raise_if_invalid
 from .auditor import Auditor, Backend
 from .log_file import MEGABYTE, LogFile
+from .log_writer import LogWriter
 from .webhook import TIMEOUT_S, Webhook
 
 
@@ -28,8 +29,9 @@ def build_auditor(
     raise_if_invalid(str(file), list(policy.check(tree)))
     backends: list[Backend] = []
     if options.audit_log_path:
-        log = _log_file(options, clock)
+        log = LogWriter(_log_file(options, clock))
         closing.push_async_callback(log.close)
+        tasks.create_task(log.run(), name="audit-log")
         backends.append(log)
     if options.audit_webhook_config_file is not None:
         remote, url = load_webhook(options.audit_webhook_config_file, TIMEOUT_S)

@@ -54,6 +54,9 @@ class Webhook:
         if len(self._buffer) >= self._batch_max:
             self._has_full_batch.set()
 
+    async def wait_written(self) -> None:
+        """Return at once: no request waits for the webhook."""
+
     async def run(self) -> None:
         """Send a batch when it is full or the maximum wait has passed, until cancelled."""
         while True:
