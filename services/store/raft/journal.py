@@ -137,7 +137,8 @@ class Journal:
         """Write and sync pending records on the event loop if that is fast; return True if done.
 
         On a fast disk the round trip to the thread takes longer than the sync, and the clients
-        waiting for these writes send no other work meanwhile.
+        waiting for these writes send no other work meanwhile. The first write after a pause goes
+        to the thread, so that a disk that has stalled in the meantime does not block reads.
         """
         can_write = self._unwritten and not self.is_busy
         is_fast = self._thread.latency_s < (ONLY_CLIENT_SYNC_S if is_only_client else FAST_SYNC_S)

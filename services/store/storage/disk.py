@@ -6,6 +6,7 @@ unless the directory was synced. The methods block, except for `run`, which retu
 
 import asyncio
 import errno
+import math
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -26,6 +27,8 @@ DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 LATENCY_DECAY = 0.5
 """Factor by which the latency estimate decays with each sync."""
+LATENCY_VALID_S = 0.02
+"""After a longer pause the disk may have stalled, and the latency counts as unknown."""
 
 
 DAMAGE_ADVICE = (
@@ -88,7 +91,7 @@ class Thread(Protocol):
 
     @property
     def latency_s(self) -> float:
-        """How long recent jobs took."""
+        """How long recent jobs took; infinite if there was none."""
         ...
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
@@ -207,9 +210,15 @@ class SystemThread:
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self.latency_s = 0.0
+        self._latency_s = 0.0
+        self._measured_at_s = -math.inf
         self._thread = OsThread(target=self._run_jobs, name=name, daemon=True)
         self._thread.start()
+
+    @property
+    def latency_s(self) -> float:
+        is_recent = time.perf_counter() - self._measured_at_s < LATENCY_VALID_S
+        return self._latency_s if is_recent else math.inf
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         loop = asyncio.get_running_loop()
@@ -241,9 +250,10 @@ class SystemThread:
     ) -> tuple[T | None, BaseException | None]:
         started_s = time.perf_counter()
         outcome = _run_catching(work, args)
-        elapsed_s = time.perf_counter() - started_s
+        self._measured_at_s = time.perf_counter()
+        elapsed_s = self._measured_at_s - started_s
         # One slow sync raises the estimate at once; it decays over the following fast ones.
-        self.latency_s = max(elapsed_s, self.latency_s * LATENCY_DECAY)
+        self._latency_s = max(elapsed_s, self._latency_s * LATENCY_DECAY)
         return outcome
 
     def close(self) -> None:
