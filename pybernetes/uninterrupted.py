@@ -26,6 +26,15 @@ async def in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs)
     return await _wait_despite_cancellation(asyncio.get_running_loop().run_in_executor(None, call))
 
 
+async def in_new_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Like `in_thread`, for work that must go on while a stalled disk holds the pool's threads."""
+    call = partial(function, *args, **kwargs)
+    thread = ThreadPoolExecutor(max_workers=1)
+    future = asyncio.get_running_loop().run_in_executor(thread, call)
+    thread.shutdown(wait=False)  # the thread ends after this call
+    return await _wait_despite_cancellation(future)
+
+
 def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a function in a dedicated thread, and wait for it.
 

@@ -111,11 +111,8 @@ class Engine:
 
     async def create(self, path: Path, spec: Spec) -> Container:
         """Create a container in a new directory. Raises StartError."""
-        scratch = path / "scratch"
-        scratch.mkdir(parents=True)
-        stop_inheritance(scratch)  # of the parent directory's ACLs and group
         container = Container(path)
-        container.write_spec(spec._replace(scratch=str(scratch)))
+        await in_thread(_create_files, container, spec)
         if spec.mode.is_traced and spec.layers:
             response = await self._call_server(ASSEMBLE, path, layers=spec.layers)
             if response != OK:
@@ -248,6 +245,13 @@ async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]
 
 async def _find_shims(root: Path, verb: str) -> dict[int, Path]:
     return await in_thread(lambda: dict(shims(root, verb)))
+
+
+def _create_files(container: Container, spec: Spec) -> None:
+    scratch = container.path / "scratch"
+    scratch.mkdir(parents=True)
+    stop_inheritance(scratch)  # of the parent directory's ACLs and group
+    container.write_spec(spec._replace(scratch=str(scratch)))
 
 
 async def _kill(pids: Iterable[int]) -> None:

@@ -38,7 +38,7 @@ from pybernetes.linux.node_networks import socket_inside
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
-from pybernetes.uninterrupted import in_thread
+from pybernetes.uninterrupted import in_new_thread
 
 from ..config import Config
 from ..core.pods.observed import Observed
@@ -154,7 +154,7 @@ class OwnFaults:
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return the socket for a probe or a hook, as `ContainerRuntime.socket_for` does."""
         if self._is_cut_from_host and (namespace := await self._namespace_of(host)):
-            return await in_thread(self._socket_inside, namespace)
+            return await in_new_thread(self._socket_inside, namespace)
         return await self._runtime.socket_for(host)
 
     async def _namespace_of(self, ip: str) -> Path | None:

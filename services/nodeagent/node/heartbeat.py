@@ -29,6 +29,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import until_tick_s
+from pybernetes.uninterrupted import in_new_thread
 
 from ..boundaries import BUGS, contain_errors
 from ..config import Config
@@ -287,7 +288,7 @@ class Heartbeat:
 
         Kubernetes: `tryUpdateNodeStatus`.
         """
-        machine = await asyncio.to_thread(measure, self._config)
+        machine = await in_new_thread(measure, self._config)
         now = self._clock.now()
         desired = await self._desired_status(machine, node)
         faults = [fault for fault in (self._runtime.fault, self._not_ready_message) if fault]
@@ -328,7 +329,7 @@ class Heartbeat:
         )
         if config.cloud_provider:
             del status["addresses"]  # the cloud controller manager sets them
-        volumes = await asyncio.to_thread(in_use, config.data_dir)
+        volumes = await in_new_thread(in_use, config.data_dir)
         return status | {
             "images": await self._node_images(),
             "runtimeHandlers": report.handlers_of(runtime.handlers),

@@ -247,8 +247,13 @@ class PodActions:
         ready_volumes = await self.volumes.set_up(pod, references, ip)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
         bound = await self.volumes.bind(pod, container, variables, ready_volumes)
-        termination_mounts = termination.create_message_file(
-            self.pod_dir(pod), container, attempt, bound.mounts, self.runtime.owners
+        termination_mounts = await in_thread(
+            termination.create_message_file,
+            self.pod_dir(pod),
+            container,
+            attempt,
+            bound.mounts,
+            self.runtime.owners,
         )
         # `edits` are the variables, mounts and device files that the container's devices add.
         cdi_names, edits = await self.devices.edits(pod, container)

@@ -188,10 +188,9 @@ class CriRuntime(ContainerRuntime):
             raise
         if log_link:
             # `add` prepares the link's directory, and `renew` points the link at the log file.
-            log_links.add(log_link, container_id)
-            log_links.renew(
-                log_link, Path(request.sandbox_config.log_directory, request.config.log_path)
-            )
+            await in_thread(log_links.add, log_link, container_id)
+            log_file = Path(request.sandbox_config.log_directory, request.config.log_path)
+            await in_thread(log_links.renew, log_link, log_file)
 
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the latest, and any run that already has the new attempt number."""

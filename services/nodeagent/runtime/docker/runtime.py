@@ -257,9 +257,9 @@ class DockerRuntime(ContainerRuntime):
         """Create and start a container, and link `log_link` to its log file for log collectors."""
         container_id = await self._containers.create(tree, name)
         if log_link and self.folder:  # a symlink, as with cri-dockerd: the file is the engine's
-            log_links.add(log_link, container_id)
+            await in_thread(log_links.add, log_link, container_id)
             file = self.folder / "containers" / container_id / f"{container_id}-json.log"
-            log_links.renew(log_link, file, symbolic=True)
+            await in_thread(log_links.renew, log_link, file, symbolic=True)
 
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
         await self._pulls.ensure(self._images, config, emit)

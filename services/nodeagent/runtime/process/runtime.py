@@ -45,7 +45,7 @@ from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.linux.rootless_network import failure as read_holder_failure
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
-from pybernetes.uninterrupted import finish, in_thread
+from pybernetes.uninterrupted import finish, in_new_thread, in_thread
 
 from ...cgroups.pods import PodGroups
 from ...config import Config
@@ -193,12 +193,13 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, grace_s=0)  # their sandbox is gone
-        files.path.mkdir(exist_ok=True, mode=0o700)
+        await in_thread(files.path.mkdir, exist_ok=True, mode=0o700)
         self._engine.prepare()  # the process that forks shims starts during the network setup
         record = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
-        record["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
-        files.save_sandbox({**asdict(config), **record})
+        text_by_name = dict(zip(ETC, texts, strict=True))
+        record["etc"] = await in_thread(files.write_etc, text_by_name, self.owners)
+        await in_thread(files.save_sandbox, {**asdict(config), **record})
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -220,7 +221,7 @@ class ProcessRuntime(ContainerRuntime):
                 spec = with_limits(spec._replace(cgroups=procs_files, oom=oom_file), config.limits)
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
-                log_links.add(config.log_link, digest)
+                await in_thread(log_links.add, config.log_link, digest)
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove_tree, old.path)  # its writable layer may be large
             with _convert_engine_errors("CreateContainerError"):
@@ -358,7 +359,7 @@ class ProcessRuntime(ContainerRuntime):
     async def release_network(self, uid: str) -> None:
         files = PodFiles(self._pods_dir / uid)
         await self._namespaces.remove(files, uid)
-        files.forget_sandbox()
+        await in_thread(files.forget_sandbox)
 
     async def remove_sandbox(self, uid: str) -> None:
         files = PodFiles(self._pods_dir / uid)
@@ -431,12 +432,12 @@ class ProcessRuntime(ContainerRuntime):
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
         if self._node_network is not None:  # as the kubelet's, which runs in that network
             family = socket.AF_INET6 if ":" in host else socket.AF_INET
-            return await in_thread(self._node_network.socket, family)
+            return await in_new_thread(self._node_network.socket, family)
         if self._high_ports and self._high_ports.real_host(host).startswith("127."):
             return high_ports.Socket(self._high_ports)
         if self._holder is None or not self._holder.has(host):
             return None
-        return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
+        return (await in_new_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         files = PodFiles(self._pods_dir / uid)
