@@ -175,6 +175,13 @@ REQUIREMENTS = {
         implies=("root",),
         required_in_ci=False,
     ),
+    "loop-device": Requirement(
+        "util-linux",
+        "allow loop devices",
+        check=lambda: bool(shutil.which("fsfreeze") and _output("losetup", "--find")),
+        implies=("root", "mkfs.ext4"),
+        required_in_ci=False,
+    ),
     "user-namespaces": Requirement(
         advice="allow unprivileged user namespaces",
         check=lambda: _output(*UNSHARE, "true") is not None,
