@@ -35,4 +35,5 @@ def test_invariants_hold_under_chaos_on_h2(tmp_path):
 def test_each_checker_detects_its_injected_bug(tmp_path):
     """`make chaos PLANT=I4` injects a single bug."""
     plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS), node_kinds=(), slowdown=SLOWDOWN)
-    assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)
+    expected = [name for name in CHECKERS if name != "I15" or plan.disk_stall_s]
+    assert list(violations(run(plan, tmp_path, print).history)) == expected

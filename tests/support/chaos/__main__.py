@@ -46,6 +46,8 @@ def main() -> int:
             node_kinds=NODE_KINDS if has_pod_networks else (),
         )
         note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
+        if not plan.disk_stall_s:
+            note += f" (the disk is not stalled: {remedy(unmet('loop-device'))})"
         if not has_pod_networks:
             note += " (no node faults: they need ROOTLESS_NETWORK=isolated)"
         _echo(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
@@ -94,6 +96,8 @@ def _verdict(result: Result, by_invariant: dict[str, list[str]]) -> str:
         f" {result.jobs} Jobs, {result.rollouts} rollouts, {result.bad_releases} bad releases,"
         f" {result.force_deletions} force deletions; converged: {after}"
     ]
+    if history.stall_requests:
+        lines.append(f"  {len(history.stall_requests)} Service and DNS requests around the stall")
     if overlaps := sum(event == "ordinal-twice" for event, _ in history.witnessed):
         lines.append(
             f"  a StatefulSet's pod started beside another of its ordinal: {overlaps} times"

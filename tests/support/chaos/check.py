@@ -154,6 +154,13 @@ def bad_releases_are_rolled_back_once(history: History) -> Iterator[str]:
                 return
 
 
+def traffic_outlasts_a_stalled_disk(history: History) -> Iterator[str]:
+    """Check I15: Services and DNS answer while the disk is stalled."""
+    for request in history.stall_requests:
+        if request.error:
+            yield f"a request failed during a stall of the disk: {request.error}"
+
+
 def _surplus_rollbacks(released: Json) -> int:
     state = auto_rollback.state_of(released["metadata"]["annotations"])
     return state.rollbacks - applies(released)
@@ -181,6 +188,7 @@ CHECKERS: dict[str, Callable[[History], Iterator[str]]] = {
     "I12": terminal_phases_are_final,
     "I13": down_leaves_nothing,
     "I14": bad_releases_are_rolled_back_once,
+    "I15": traffic_outlasts_a_stalled_disk,
 }
 EVENTUAL = ("I7", "I8", "I10")
 """These invariants may be violated until the cluster has converged."""

@@ -63,6 +63,8 @@ class History:
     http_requests: list[Request] = field(default_factory=list)
     connects: list[Request] = field(default_factory=list)
     """TCP connections to a port that the proxy always listens on."""
+    stall_requests: list[Request] = field(default_factory=list)
+    """Requests to a Service and to DNS, during and just after a stall of the disk."""
     writes: list[Write] = field(default_factory=list)
     stale_reads: list[str] = field(default_factory=list)
     """ConfigMaps that were not found after their create was acknowledged."""

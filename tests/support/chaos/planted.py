@@ -143,6 +143,14 @@ def retry_unasked(watch: Function, observed: Any, state: Any) -> Any:
     return step._replace(state=replace(state, rejected=(), last=last))
 
 
+@bug("I15", "services.proxy.core.zone:Zone.lookup")
+def log_queries_on_the_loop(lookup: Function, self: Any, name: bytes) -> Any:
+    """The proxy writes each DNS query to a file in the data directory, before it answers."""
+    with open("logs/queries", "ab") as queries:
+        queries.write(name)
+    return lookup(self, name)
+
+
 def plant(invariant: str) -> None:
     """Inject a bug by patching its target function."""
     target, replacement = BUGS[invariant]

@@ -38,13 +38,15 @@ from pybernetes.operations.chaos.schedule import (
 )
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.local_cluster import LocalCluster
+from tests.support.loop_disk import loop_disk
 from tests.support.power_loss import lose_power
 from tests.support.python_image import ensure_python_image
+from tests.support.requirements import unmet
 from tests.support.small_disk import small_disk
 from tests.support.traces import interfaces, traces
 from tests.support.waiting import STALL_S, Progress
 
-from . import check, workload
+from . import check, stall, workload
 from .history import History, State
 from .load import NAMESPACE, Load
 from .observer import Observer
@@ -92,6 +94,14 @@ class Plan:
         """The process faults that this user can inject: only root can mount a disk to fill."""
         return [kind for kind in PROCESS_KINDS if kind != DISK or os.geteuid() == 0]
 
+    @property
+    def disk_stall_s(self) -> float:
+        """How long the disk is frozen before the other faults; 0 without a loop device."""
+        if unmet("loop-device"):
+            return 0.0
+        duration_s = random.Random(f"stall {self.seed}").choice(stall.DURATIONS_S)
+        return duration_s if duration_s < self.seconds else min(stall.DURATIONS_S)
+
 
 @dataclass(slots=True)
 class Result:
@@ -123,7 +133,9 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
     )
     data_dir_flag = f"--data-dir={cluster.data_dir}"
     with ExitStack() as stack:
-        if DISK in plan.kinds:
+        if plan.disk_stall_s:
+            stack.enter_context(loop_disk(disk))
+        elif DISK in plan.kinds:
             stack.enter_context(small_disk(disk))
         up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
         if plan.rootless_network:
@@ -157,6 +169,12 @@ async def _drive(
         if not await _warm_up(load, history):
             _cancel([*observing, *loading])
             return False
+        if duration_s := plan.disk_stall_s:
+            echo(f"  stall disk for {duration_s:.1f} s")
+            outcome = await stall.stall_disk(
+                spec, spec.data_dir.parent, duration_s, http=http, url=load.url, history=history
+            )
+            result.outcomes.append(outcome)
         *stages, (planned, _) = _stages(plan, spec)
         for number, (before, kind) in enumerate(stages):
             await (injector := Injector(spec, echo, plan.command)).run(before)
@@ -261,10 +279,10 @@ async def _converges(
     progress = Progress(stall_s)
     while True:
         history.last = replace(await observe(), allows_job_backoff=allows_job_backoff)
-        if not (unmet := check.violations(history, check.EVENTUAL)):
+        if not (broken := check.violations(history, check.EVENTUAL)):
             return True
-        history.last_awaited = [text for texts in unmet.values() for text in texts]
-        if progress.has_stalled(unmet | {"I10": "I10" in unmet}):  # every write changes the hashes
+        history.last_awaited = [text for texts in broken.values() for text in texts]
+        if progress.has_stalled(broken | {"I10": "I10" in broken}):  # each write changes hashes
             return False
         await asyncio.sleep(POLL_S)
 
