@@ -1,5 +1,6 @@
 """Watches all scheduled pods for the simulated nodes. Unlike an informer, it keeps no cache."""
 
+import asyncio
 import random
 from collections.abc import Iterable, Set
 from contextlib import aclosing
@@ -51,6 +52,8 @@ class Feed:
         self._rng = rng
         self._cursor = Cursor()
         self._watch_state = WatchState("pods")
+        self._delivery = asyncio.Lock()
+        """Held during a list, whose old pods must not overtake the newer events of the watch."""
         # Others wait through `progress` until this process has caught up with a revision. It reads
         # `name` and `revision`, and checks them again after each `moved()`.
         client.progress.follow(self)
@@ -70,15 +73,16 @@ class Feed:
 
     async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
-        pod_list = await self._client.list(Pod, field_selector=f"spec.nodeName={node}")
-        for pod in pod_list.items:
-            self._handler.on_pod(pod)
+        await self._list(f"spec.nodeName={node}")
 
     async def list_all(self) -> tuple[Set[str], str]:
         """Deliver all pods; return their UIDs and the resourceVersion. Raises ApiError."""
+        return await self._list(SCHEDULED)
+
+    async def _list(self, field_selector: str) -> tuple[Set[str], str]:
         listed_uids = set()
-        pages = self._client.pages(Pod, limit=PAGE_SIZE, field_selector=SCHEDULED)
-        async with aclosing(pages):
+        pages = self._client.pages(Pod, limit=PAGE_SIZE, field_selector=field_selector)
+        async with self._delivery, aclosing(pages):
             async for page in pages:
                 version = page.resource_version
                 for pod in page.items:
@@ -110,10 +114,11 @@ class Feed:
         async with aclosing(events):
             async for event in events:
                 has_events = True
-                if event.type == "DELETED":
-                    self._handler.forget(event.object.metadata.uid)
-                elif event.type != "BOOKMARK":
-                    self._handler.on_pod(event.object)
+                async with self._delivery:
+                    if event.type == "DELETED":
+                        self._handler.forget(event.object.metadata.uid)
+                    elif event.type != "BOOKMARK":
+                        self._handler.on_pod(event.object)
                 self._advance_to(event.object.metadata.resource_version)
         return has_events
 

@@ -44,7 +44,8 @@ WORKERS: Final = 64
 """The number of concurrent writes."""
 PENDING_MAX: Final = 2_000
 """A list of all pods pauses while more than this many wait in the queue."""
-
+SINGLE_RELISTS_MAX: Final = 20
+"""For more nodes, all pods are listed once. The API server scans all pods for each node's list."""
 
 log = get_logger("pods")
 
@@ -151,7 +152,8 @@ class Pods:
         self._delayed = DelayingQueue(self._on_due)
         self._feed = Feed(client, self, rng)
         self._relist_queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
-        """Nodes whose pods must be relisted."""
+        self._nodes_to_relist: set[str] = set()
+        """The nodes in that queue that no list has covered yet."""
         self._skipped_nodes: set[str] = set()
         """Nodes whose pods may be out of date, because the node was unknown or unreachable."""
         nodes.on_unreachable.append(self._skipped_nodes.add)
@@ -175,9 +177,7 @@ class Pods:
         async with TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
             tasks.create_task(self._delayed.run(), name="delayed")
-            tasks.create_task(
-                work(self._relist_queue, self._feed.relist_node), name="nodes-reached"
-            )
+            tasks.create_task(work(self._relist_queue, self._relist), name="nodes-reached")
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="pod")
 
@@ -228,7 +228,24 @@ class Pods:
     def _on_node_reachable(self, name: str) -> None:
         if name in self._skipped_nodes:
             self._skipped_nodes.discard(name)
+            self._nodes_to_relist.add(name)
             self._relist_queue.add(name)
+
+    async def _relist(self, name: str) -> None:
+        """Relist the pods of a node, or those of all nodes if many wait. Raises ApiError."""
+        if name not in self._nodes_to_relist:
+            return
+        lists_all = len(self._nodes_to_relist) > SINGLE_RELISTS_MAX
+        covered = set(self._nodes_to_relist) if lists_all else {name}
+        self._nodes_to_relist -= covered  # now, since a node may be added again during the list
+        try:
+            if lists_all:
+                await self._feed.list_all()
+            else:
+                await self._feed.relist_node(name)
+        except Exception:
+            self._nodes_to_relist |= covered
+            raise
 
     async def caught_up(self) -> None:
         """Wait until few enough pods are pending, since each holds a full object."""
