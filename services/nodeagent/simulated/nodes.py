@@ -206,6 +206,8 @@ class Nodes:
         for subresource, patch in nodes.repair_patches(
             node, self._settings, addresses, self._clock.now(), self._release, self.boot(name)
         ):
+            if name in self._unreachable:  # it has failed during the last request
+                return
             written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )

@@ -265,13 +265,10 @@ class Pods:
         tracked = self._tracked.get(uid)
         if tracked is None:
             return
-        boot = self._nodes.boot(tracked.node)
-        if queued_pod and tracked.has_seen(queued_pod, boot):
+        if queued_pod and tracked.has_seen(queued_pod, self._nodes.boot(tracked.node)):
             return
         if not self._nodes.is_reachable(tracked.node):
-            tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
-            self._skipped_nodes.add(tracked.node)
-            self._set_usage(tracked, NO_USAGE)  # the other pods get its share of a load
+            self._postpone(tracked)
             return
         try:
             # The timer of a scheduled transition queues only the UID, so the pod must be fetched.
@@ -282,6 +279,10 @@ class Pods:
         if pod.metadata.uid != uid:  # another pod has taken the name
             self.forget(uid)
             return
+        if not self._nodes.is_reachable(tracked.node):  # it has failed during the request
+            self._postpone(tracked)
+            return
+        boot = self._nodes.boot(tracked.node)
         now = self._clock.now()
         behaviour = behaviour_of(pod, self.rules)
         state = advance(pod, behaviour, self._assign_ips(pod, tracked), now, boot)
@@ -293,7 +294,9 @@ class Pods:
         tracked.boot = boot
         if is_terminal(state.status):
             self._free_address(tracked)
-        if should_delete:
+        if should_delete and not self._nodes.is_reachable(tracked.node):
+            self._postpone(tracked)
+        elif should_delete:
             with suppress(NotFound):
                 await self._client.delete(
                     Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
@@ -302,6 +305,12 @@ class Pods:
             # There is a next transition, and no timer has been set for it yet.
             self._delayed.add(uid, (state.changes_at - now).total_seconds())
         tracked.changes_at = state.changes_at
+
+    def _postpone(self, tracked: TrackedPod) -> None:
+        """Leave a pod as it is until its node is reachable again."""
+        tracked.revision = 0  # so that the pod is evaluated again when its node is relisted
+        self._skipped_nodes.add(tracked.node)
+        self._set_usage(tracked, NO_USAGE)  # the other pods get its share of a load
 
     def _on_due(self, uid: str) -> None:
         """Queue a pod whose transition is due."""
