@@ -6,17 +6,21 @@ Either fault makes a node unreachable. A stop also gives it a new boot; see
 
 import json
 import random
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from uuid import UUID
 
 from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
 from pybernetes.linux.files import replace_file
+from pybernetes.logs import get_logger
 
 from .nodes import Nodes
 
 BOOTS_FILE: Final = "simulated-boots.json"
 """The newest boot of each node that has been stopped, in the directory of the node faults."""
+
+log = get_logger("node-faults")
 
 
 class SimulatedEnforcer:
@@ -48,9 +52,19 @@ class SimulatedEnforcer:
         stopped = _nodes_with(faults, Kind.STOP)
         if newly_stopped := stopped - self._stopped:
             self._boots |= {name: self._new_boot() for name in newly_stopped}
-            replace_file(self._boots_file, json.dumps(self._boots).encode(), fsync=False)
+            self._save_boots()
         self._stopped = stopped
         self._nodes.set_faults(stopped | _nodes_with(faults, Kind.PAUSE), dict(self._boots))
+
+    def _save_boots(self) -> None:
+        """Write the file, or else remove it: a fault must hold even on a full disk."""
+        try:
+            replace_file(self._boots_file, json.dumps(self._boots).encode(), fsync=False)
+        except OSError as error:
+            log.warning("cannot record the boots of stopped nodes", error=str(error))
+            # After a restart, its outdated boots would override those that the Nodes report.
+            with suppress(OSError):  # it is missing, or the disk is read-only
+                self._boots_file.unlink()
 
     def _new_boot(self) -> str:
         return str(UUID(bytes=self._rng.randbytes(16), version=4))
