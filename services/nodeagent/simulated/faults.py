@@ -19,6 +19,8 @@ from .nodes import Nodes
 
 BOOTS_FILE: Final = "simulated-boots.json"
 """The newest boot of each node that has been stopped, in the directory of the node faults."""
+KNOWN_TIMEOUT_S: Final = 3.0
+"""How long a check waits for the first list of the Nodes."""
 
 log = get_logger("node-faults")
 
@@ -40,6 +42,8 @@ class SimulatedEnforcer:
             if fault.kind is Kind.ISOLATE
             for side in fault.nodes | fault.peers
         }
+        if isolated_sides and not await self._nodes.wait_until_known(KNOWN_TIMEOUT_S):
+            return "the simulated nodes are still starting; try again"
         simulated = [side for side in isolated_sides if self._nodes.block(side) is not None]
         if not simulated:
             return ""

@@ -5,6 +5,7 @@ is *unreachable* while an annotation says so, or while `pybernetes node` has sto
 It then writes nothing to the API, and serves no logs or metrics.
 """
 
+import asyncio
 import random
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
@@ -86,6 +87,13 @@ class Nodes:
     def block(self, name: str) -> Block | None:
         """Return a node's address block; None if this process does not simulate the node."""
         return self._blocks.get(name)
+
+    async def wait_until_known(self, timeout_s: float) -> bool:
+        """Wait until `block` knows the existing nodes, and return whether it does."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._node_cache.synced.wait()
+        return self._node_cache.synced.is_set()
 
     def is_reachable(self, name: str) -> bool:
         """Return whether a node is simulated here and not unreachable."""
