@@ -58,7 +58,8 @@ class SimulatedEnforcer:
             self._boots |= {name: self._new_boot() for name in newly_stopped}
             self._save_boots()
         self._stopped = stopped
-        self._nodes.set_faults(stopped | _nodes_with(faults, Kind.PAUSE), dict(self._boots))
+        paused = _nodes_with(faults, Kind.PAUSE)
+        self._nodes.set_faults(stopped=stopped, paused=paused, boots=dict(self._boots))
 
     def _save_boots(self) -> None:
         """Write the file, or else remove it: a fault must hold even on a full disk."""

@@ -73,6 +73,8 @@ class Nodes:
         self._short_leases: set[str] = set()
         """The unreachable nodes whose Lease has been shortened."""
         self._down: Set[str] = frozenset()
+        self._to_register: set[str] = set()
+        """The nodes that are created if missing once they are up, as by a kubelet that starts."""
         self._boots: Mapping[str, str] = {}
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._node_cache = informers.of(Node, label_selector=nodes.LABEL)
@@ -106,15 +108,17 @@ class Nodes:
         node = self._node_cache.get("", name)
         return FIRST_BOOT if node is None else reported_boot(node)
 
-    def set_faults(self, down: Set[str], boots: Mapping[str, str]) -> None:
+    def set_faults(self, *, stopped: Set[str], paused: Set[str], boots: Mapping[str, str]) -> None:
         """Set the nodes that are stopped or paused, and the boots of those ever stopped."""
+        down = stopped | paused
         changed = self._down ^ down
+        self._to_register |= stopped
         self._down = down
         self._boots = boots
         for name in changed:
             if node := self._node_cache.get("", name):
                 self._track_reachability(node)
-                self._queue.add(name)
+            self._queue.add(name)
 
     async def follow(self, settings: Settings) -> None:
         """Apply new settings. Raises ApiError."""
@@ -126,15 +130,7 @@ class Nodes:
     async def register(self) -> None:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._node_cache.synced.wait()
-        # All workers take their next node from this one generator. A group of identical nodes has a
-        # fixed `count`, or is autoscaled and starts with `min` nodes.
-        missing = (
-            (group, index)
-            for group in self._settings.nodes
-            for index in range(1, (group.count or group.min) + 1)
-            if nodes.name_of(group, index) not in self._blocks
-            and nodes.name_of(group, index) not in self._down
-        )
+        missing = self._missing_nodes()  # all workers take their next node from this one generator
         async with TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(self._create_nodes(missing), name="register")
@@ -145,19 +141,47 @@ class Nodes:
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="node")
 
+    def _missing_nodes(self) -> Iterator[tuple[Group, int]]:
+        """Yield the configured nodes that do not exist. Those that are down are created later."""
+        for group in self._settings.nodes:
+            for index in nodes.initial_indexes(group):
+                name = nodes.name_of(group, index)
+                if name in self._blocks:
+                    continue
+                if name in self._down:
+                    self._to_register.add(name)
+                else:
+                    yield group, index
+
     async def _create_nodes(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
-            block = self._blocks.take(nodes.name_of(group, index))
-            tree = nodes.new_node(
-                group, index, self._addresses(block), self._clock.now(), self._release
-            )
-            try:
-                node = await self._client.create(Node, tree)
-            except AlreadyExists:
-                continue  # the informer will deliver it
-            # Renew at once, or the node is soon marked NotReady.
-            self._next_beat_s[node.metadata.name] = self._random_beat_s()
-            await self._renew_lease(node, self._settings.silence_s, is_new=True)
+            await self._create_node(group, index)
+
+    async def _create_node(self, group: Group, index: int) -> None:
+        name = nodes.name_of(group, index)
+        block = self._blocks.get(name) or self._blocks.take(name)
+        tree = nodes.new_node(
+            group, index, self._addresses(block), self._clock.now(), self._release
+        )
+        try:
+            node = await self._client.create(Node, tree)
+        except AlreadyExists:
+            return  # the informer will deliver it
+        # Renew at once, or the node is soon marked NotReady.
+        self._next_beat_s[name] = self._random_beat_s()
+        await self._renew_lease(node, self._settings.silence_s, is_new=True)
+
+    async def _register_again(self, name: str) -> None:
+        """Create a missing node that has come up, unless it is not a configured one."""
+        if configured := nodes.find_configured(name, self._settings):
+            await self._create_node(*configured)
+        else:
+            self._to_register.discard(name)
+            self._release_addresses(name)
+
+    def _release_addresses(self, name: str) -> None:
+        self._blocks.release(name)
+        self._unreachable.discard(name)
 
     def _addresses(self, block: Block) -> NodeAddresses:
         return NodeAddresses(block.cidr, block.node_ip, self._agent_address)
@@ -165,10 +189,12 @@ class Nodes:
     def _on_node_event(self, old: Node | None, new: Node | None) -> None:
         name = (new or old or Node()).metadata.name
         if new is None:
-            self._blocks.release(name)
+            if name in self._to_register:  # its pods may outlast the Node, and keep their IPs
+                self._queue.add(name)
+            else:
+                self._release_addresses(name)
             self._next_beat_s.pop(name, None)
             self._patched_version.pop(name, None)
-            self._unreachable.discard(name)
             self._short_leases.discard(name)
             return
         if name not in self._blocks:
@@ -197,6 +223,8 @@ class Nodes:
         """Bring a node and its Lease up to date."""
         node = self._node_cache.get("", name)
         block = self._blocks.get(name)
+        if node is None and name in self._to_register and name not in self._down:
+            await self._register_again(name)
         if node is None or block is None:
             return
         if nodes.is_surplus(node, self._settings):  # we created it, but the settings have shrunk
@@ -220,6 +248,8 @@ class Nodes:
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )
             self._patched_version[name] = int(written.metadata.resource_version)
+        if name not in self._down:
+            self._to_register.discard(name)
 
     async def _shorten_lease(self, node: Node) -> None:
         """Send an unreachable node's last heartbeat, so that its silence is soon noticed."""

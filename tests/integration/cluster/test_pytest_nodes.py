@@ -13,6 +13,8 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import fault_directory
 from pybernetes.machinery.errors import ApiError
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from pybernetes.services.nodeagent.simulated.faults import BOOTS_FILE
+from pybernetes.services.nodeagent.simulated.pods import SINGLE_RELISTS_MAX
 from tests.support.local_cluster import PYBERNETES, attempt
 
 pytest_plugins = "pytester"
@@ -107,6 +109,41 @@ def test_a_stop_outlasts_the_agent_and_restarts_each_container_once(
         in_processes.kill(process)
         pyb.settle()
         assert container(pyb, "web").restart_count == 1
+
+
+@on_both_kinds
+def test_a_node_that_is_deleted_while_it_is_stopped_returns(in_process: Cluster, node: str) -> None:
+    with in_process.namespace() as pyb:
+        start_pod(pyb, "old", node)
+        with pyb.nodes.stop(node):
+            pyb.delete("node", node)
+            pyb.settle()
+            assert node not in {found.metadata.name for found in pyb.list(Node)}
+        pyb.wait(Node, node, "Ready")
+        start_pod(pyb, "new", node)
+        ips = [pod.status.pod_ip for pod in pyb.list(Pod)]
+        assert len(set(ips)) == len(ips)
+
+
+def test_a_simulated_node_stops_although_its_boot_cannot_be_recorded(pyb_factory: Clusters) -> None:
+    with pyb_factory(**LAYOUT) as cluster, cluster.namespace() as pyb:
+        start_pod(pyb, "web", SIMULATED)
+        boots_file = cluster.spec.faults / BOOTS_FILE
+        boots_file.unlink(missing_ok=True)
+        boots_file.mkdir()
+        pyb.nodes.stop(SIMULATED).heal()
+        boots_file.rmdir()
+        pyb.wait(Pod, "web", f"{RESTARTS}1")
+
+
+def test_the_pods_of_many_simulated_nodes_restart_after_one_stop(pyb_factory: Clusters) -> None:
+    names = [f"simulated-{index + 1}" for index in range(SINGLE_RELISTS_MAX + 2)]
+    with pyb_factory(simulated_nodes=len(names)) as cluster, cluster.namespace() as pyb:
+        for name in names:
+            start_pod(pyb, name, name)
+        pyb.nodes.stop(*names).heal()
+        pyb.settle()
+        assert [container(pyb, name).restart_count for name in names] == [1] * len(names)
 
 
 def test_init_containers_of_a_fake_pod_run_again_after_a_reboot(in_process: Cluster) -> None:

@@ -78,6 +78,23 @@ def name_of(group: Group, index: int) -> str:
     return f"{group.name}-{index}"
 
 
+def initial_indexes(group: Group) -> range:
+    """Return the indexes of a group's `count` nodes, or of an autoscaled group's `min` nodes."""
+    return range(1, (group.count or group.min) + 1)
+
+
+def find_configured(name: str, settings: Settings) -> tuple[Group, int] | None:
+    """Return the group and the index of a node, if it is one of the group's initial nodes."""
+    _, _, number = name.rpartition("-")
+    if not number.isdecimal():
+        return None
+    index = int(number)
+    for group in settings.nodes:
+        if name == name_of(group, index) and index in initial_indexes(group):
+            return group, index
+    return None
+
+
 def new_node(
     group: Group, index: int, addresses: NodeAddresses, now: datetime, release: Release = DEFAULT
 ) -> Json:
