@@ -34,12 +34,16 @@ class DirectoryWatcher:
 
     async def changed(self) -> set[Path]:
         """Wait for a change and return the entries; the first call returns immediately."""
+        await self.wait()
+        return set(self._path.iterdir())
+
+    async def wait(self) -> None:
+        """Like `changed`, but leave it to the caller to list the directory, which may fail."""
         if IS_LINUX:
             await self._changed.wait()
         else:
             await self._poll()
         self._changed.clear()
-        return set(self._path.iterdir())
 
     def close(self) -> None:
         """Stop watching."""

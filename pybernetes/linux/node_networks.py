@@ -56,10 +56,20 @@ class NodeNetworks:
         """Return the file that identifies a node's complete network."""
         return self.directory / f"{node_ip}{ID_SUFFIX}"
 
+    def files(self, suffix: str) -> list[Path]:
+        """Return the nodes' files of one kind. Raises OSError, which `Path.glob` would hide."""
+        try:
+            return [file for file in self.directory.iterdir() if file.suffix == suffix]
+        except FileNotFoundError:
+            return []
+
     def ids(self) -> dict[str, str]:
-        """Return the ID of each network, by node IP. A reboot leaves IDs without namespaces."""
+        """Return the ID of each network, by node IP. Raises OSError.
+
+        A reboot leaves IDs without namespaces.
+        """
         ids = {}
-        for file in self.directory.glob(f"*{ID_SUFFIX}"):
+        for file in self.files(ID_SUFFIX):
             try:
                 ids[file.stem] = file.read_text()
             except FileNotFoundError:  # the node is being removed

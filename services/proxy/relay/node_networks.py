@@ -17,12 +17,13 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux.directory_watcher import DirectoryWatcher
-from pybernetes.linux.node_networks import GONE_ERRNOS, NodeNetworks
+from pybernetes.linux.node_networks import NodeNetworks
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
 
 from ..core import firewall, nft
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
+from .dialer import EXHAUSTION_ERRNOS
 from .node_wires import NodeWires
 from .wire import CreateAnySocket, CreateSocket
 
@@ -41,9 +42,10 @@ class NodeSockets:
         self.networks = NodeNetworks(directory, gateway, holder)
         self._wire: NodeWires | None = None
         self._ids: dict[str, str] = {}
-        """The ID of each network at the last `refresh`, by node IP."""
+        """The ID of each network at the last `refresh`, by node IP, unless it must be retried."""
         self._creators: dict[str, CreateSocket] = {}
-        self._has_failed = False
+        self._errors: set[str] = set()
+        """What has failed in the last `refresh`."""
 
     def open_wire(self, create: CreateAnySocket) -> NodeWires:
         """Return a wire that covers the networks which `refresh` finds. Raises OSError."""
@@ -63,8 +65,8 @@ class NodeSockets:
         with closing(DirectoryWatcher(self.networks.directory)) as watcher:
             while True:
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(RETRY_S if self._has_failed else None):
-                        await watcher.changed()
+                    async with asyncio.timeout(RETRY_S if self._errors else None):
+                        await watcher.wait()
                 if changed := self.refresh():
                     on_change(changed)
 
@@ -73,26 +75,29 @@ class NodeSockets:
         try:
             ids = self.networks.ids()
         except OSError as error:
-            self._record_failure(error)
+            self._record_errors({str(error)})
             return set()
-        changed = {node_ip for node_ip, _ in ids.items() ^ self._ids.items()}
-        self._ids = ids
-        self._has_failed = False
+        changed = {node_ip for node_ip, _ in self._ids.items() - ids.items()}
         for node_ip in changed:
             self._close(node_ip)
-        for node_ip in changed & ids.keys():
+            del self._ids[node_ip]
+        errors = set()
+        for node_ip in ids.keys() - self._ids.keys():
             try:
                 self._open(node_ip)
-            except OSError as error:
+            except OSError as error:  # if the network has just gone, the retry finds that out
                 self._close(node_ip)
-                if error.errno not in GONE_ERRNOS:
-                    del self._ids[node_ip]
-                    self._record_failure(error)
+                errors.add(f"{node_ip}: {error}")
+            else:
+                self._ids[node_ip] = ids[node_ip]
+                changed.add(node_ip)
+        self._record_errors(errors)
         return changed
 
-    def _record_failure(self, error: OSError) -> None:
-        log.warning("cannot enter a node's network, will retry", error=str(error))
-        self._has_failed = True
+    def _record_errors(self, errors: set[str]) -> None:
+        for error in sorted(errors - self._errors):
+            log.warning("cannot enter a node's network, will retry", error=error)
+        self._errors = errors
 
     def _open(self, node_ip: str) -> None:
         """Prepare a node's network for listeners. Raises OSError."""
@@ -106,7 +111,10 @@ class NodeSockets:
         nftables = Nftables(partial(create, socket.SOCK_RAW, NETLINK_NETFILTER, socket.AF_NETLINK))
         try:
             nftables.commit([*nft.empty_table(TABLE), *firewall.relay_chain(TABLE)])
-        except OSError as error:  # without nftables, the host's table is missing too
+        except OSError as error:
+            if error.errno in EXHAUSTION_ERRNOS:
+                raise
+            # Without nftables, the host's table is missing too.
             log.warning("node ports hide silent peers", node_ip=node_ip, error=str(error))
 
     def _close(self, node_ip: str) -> None:

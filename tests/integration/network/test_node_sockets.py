@@ -1,6 +1,10 @@
 """How the proxy and the node agents tell whether a node's network still exists."""
 
+import asyncio
+import resource
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
@@ -54,3 +58,40 @@ def test_a_successor_inherits_only_the_listeners_of_the_same_network(tmp_path: P
     assert key_of_new_proxy() == first
     networks.id_file(NODE_IP).write_text("second boot")
     assert key_of_new_proxy() != first
+
+
+@contextmanager
+def without_descriptors() -> Iterator[None]:
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+async def test_a_lack_of_descriptors_only_delays_a_change(tmp_path: Path):
+    nodes = NodeSockets(tmp_path, GATEWAY, holder=None)
+    changes: asyncio.Queue[set[str]] = asyncio.Queue()
+    nodes.networks.id_file(NODE_IP).write_text("first boot")
+    task = asyncio.create_task(nodes.run(changes.put_nowait))
+    assert await changes.get() == {NODE_IP}
+    nodes.networks.id_file("10.244.2.1").write_text("first boot")
+    with without_descriptors():
+        await asyncio.wait([task], timeout=0.1)
+    assert not task.done()
+    assert await changes.get() == {"10.244.2.1"}
+    task.cancel()
+    await asyncio.wait([task])
+
+
+def test_a_network_that_cannot_be_entered_is_no_change_until_it_can(tmp_path: Path):
+    require("root")
+    nodes = NodeSockets(tmp_path, GATEWAY, holder=None)
+    namespace_file = nodes.networks.namespace_file(NODE_IP)
+    namespace_file.mkdir()
+    nodes.networks.id_file(NODE_IP).write_text("first boot")
+    assert [nodes.refresh(), nodes.refresh()] == [set(), set()]
+    namespace_file.rmdir()
+    namespace_file.symlink_to("/proc/self/ns/net")
+    assert [nodes.refresh(), nodes.refresh()] == [{NODE_IP}, set()]
