@@ -199,15 +199,20 @@ class Dialer:
             if now_s - dial.connected_s >= HANDSHAKE_TIMEOUT_S:  # the client is gone, or forged
                 self.cancel(dial)
                 self._owner.on_dial_failed(dial, errno.ETIMEDOUT)
-        elif dial.balancer.has_alternative(
-            dial.client_ip, now_s, self._owner.network.excluded(dial.client_ip, dial.tried)
-        ):
+        elif self._should_try_another(dial, now_s):
             dial.timed_out = dial.tried[-1]
             self.on_connect_failed(dial, errno.ETIMEDOUT)
         elif dial.client is not None and is_overdue:
             self.on_connect_failed(dial, errno.ETIMEDOUT)
         elif waited_s >= REPORT_SILENCE_S and not _is_merely_busy(dial, errno.ETIMEDOUT):
             self._report(dial, dial.tried[0], dial.first_error or errno.ETIMEDOUT, is_hidden=False)
+
+    def _should_try_another(self, dial: Dial, now_s: float) -> bool:
+        """Return whether to give up on a silent backend."""
+        if len(dial.tried) >= TRIES_MAX and dial.client is not None:
+            return False  # the client would be reset; a held SYN is resent, and begins a new dial
+        excluded = self._owner.network.excluded(dial.client_ip, dial.tried)
+        return dial.balancer.has_alternative(dial.client_ip, now_s, excluded)
 
 
 def _is_merely_busy(dial: Dial, error_number: int) -> bool:
