@@ -138,7 +138,8 @@ class Route:
     @property
     def has_endpoints(self) -> bool:
         """Whether the Service port has an endpoint at all. If not, kube-proxy refuses clients."""
-        return len(self.backends) > len(self.stale_backends) or self.has_only_remote_endpoints
+        current_count = len(self.backends) - len(self.stale_backends)  # `backends` includes them
+        return current_count > 0 or self.has_only_remote_endpoints
 
     @property
     def needs_listener(self) -> bool:

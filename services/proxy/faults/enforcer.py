@@ -153,14 +153,18 @@ class Enforcer:
         client_side = self._client_side(cuts, client_ip)
         return cuts.is_cut(client_side, cuts.entry_side(client_side, front))
 
-    def let_through(
-        self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
-    ) -> bool:
-        """Spare `leg` if it needs that. Return False instead if a fault cuts the connection."""
+    def is_path_cut(self, client_ip: str, front: Front, backend: Backend) -> bool:
+        """Return whether a fault cuts a client's connection to a backend of a frontend."""
         cuts = self._cuts
         assert cuts is not None
-        if cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend):
-            return False
+        return cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend)
+
+    def let_through(
+        self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
+    ) -> None:
+        """Spare `leg` if the rules would drop its packets."""
+        cuts = self._cuts
+        assert cuts is not None
         # Only a socket with a priority takes its client's IP; see `firewall/client_addresses.py`.
         # Muting overwrites the priority, so that either source is possible.
         priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
@@ -174,7 +178,6 @@ class Enforcer:
                 self._spare({SparedLeg(Front(ip, port, front.protocol), backend) for ip in cut_ips})
             except OSError as error:
                 log.error("cannot let a connection pass a node fault", error=str(error))
-        return True
 
     def _client_side(self, cuts: Cuts, client_ip: str) -> str:
         side = cuts.side_of_ip(client_ip)

@@ -22,10 +22,13 @@ class Judge(Protocol):
     def is_entry_cut(self, client_ip: str, front: Front) -> bool:
         """Return whether a client's packets must not reach a frontend."""
 
+    def is_path_cut(self, client_ip: str, front: Front, backend: Backend) -> bool:
+        """Return whether a fault cuts a client's connection to a backend of a frontend."""
+
     def let_through(
         self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
-    ) -> bool:
-        """Let the packets of `leg` pass. Return False instead if a fault cuts the connection.
+    ) -> None:
+        """Let the packets of `leg` pass, for a connection that is not cut.
 
         `leg` is the relay's socket for that backend, before or after its connect. This may bind it,
         and write to nftables.

@@ -136,16 +136,19 @@ class Datagrams:
         return (self._balancers_by_front[front] for front, _ in self._flows)
 
     def review_cuts(self) -> None:
-        """Cut the flows that `network.judge` does not let through, and heal the others."""
+        """Cut the flows that `network.judge` calls cut, and heal the others."""
         for flow in self._flows.values():
-            flow.is_cut = not self._let_through(flow)
+            self._review_cut(flow)
 
-    def _let_through(self, flow: _Flow) -> bool:
+    def _review_cut(self, flow: _Flow) -> None:
         judge = self._network.judge
         if judge is None:
-            return True
+            flow.is_cut = False
+            return
         front = self._balancers_by_front[flow.front].route.front
-        return judge.let_through(flow.backend_sock, flow.client_ip, front, flow.backend)
+        flow.is_cut = judge.is_path_cut(flow.client_ip, front, flow.backend)
+        if not flow.is_cut:
+            judge.let_through(flow.backend_sock, flow.client_ip, front, flow.backend)
 
     def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
@@ -246,7 +249,7 @@ class Datagrams:
         if self._conntrack is not None:
             self._conntrack.forget_flow(sock)
         flow = self._flows[front, client] = _Flow(front, client, client_ip, sock, backend)
-        flow.is_cut = judge is not None and not self._let_through(flow)
+        self._review_cut(flow)
         self._load.opened(backend)
         self._loop.add_reader(sock, self._relay_from_backend, flow)
         self._touch(flow)

@@ -111,11 +111,12 @@ class Dialer:
         side = Side(sock, sock.fileno(), network.is_on_wire(backend.address))
         side.backend = backend
         side.dial = dial
-        judge = network.judge
-        front = dial.route.front
-        if judge is not None and not judge.let_through(sock, dial.client_ip, front, backend):
-            set_cut(side, True)  # so the backend is silent
-            dial.was_cut |= len(dial.tried) == 1
+        if (judge := network.judge) is not None:
+            if judge.is_path_cut(dial.client_ip, dial.route.front, backend):
+                set_cut(side, True)  # so the backend is silent
+                dial.record_cut()
+            else:
+                judge.let_through(sock, dial.client_ip, dial.route.front, backend)
         dial.backend_side = side
         dial.started_s = now_s
         dial.served_count = dial.balancer.served_count

@@ -27,6 +27,7 @@ from pybernetes.logs import get_logger
 from ..core.balancer import Balancer, Load
 from ..core.failures import Failure
 from ..core.outliers import Outliers
+from ..core.table import Backend
 from . import syn_filters
 from .cuts import set_cut
 from .deadlines import Deadlines
@@ -79,7 +80,7 @@ class Engine:
         self._handshakes: Handshakes | None = None
         self.silences: Silences | None = None
         if network.wire is not None:
-            self._handshakes = Handshakes(network.wire, self._dialer, self.call_later)
+            self._handshakes = Handshakes(network, self._dialer, self.call_later)
             self.silences = Silences(network.wire, self._streams, self.call_later)
             self._epoll.register(network.wire.fileno(), IN)
         self._next_turn: asyncio.Handle | None = None
@@ -182,32 +183,31 @@ class Engine:
         self._streams.close_sockets()
 
     def review_cuts(self) -> None:
-        """Cut the connections that `network.judge` does not let through, and heal the others."""
-        if self._handshakes is not None:
-            self._handshakes.set_judge(self.network.judge)
+        """Cut the connections that `network.judge` calls cut, and heal the others."""
+        if self._handshakes is not None and self.network.judge is not None:
+            self._handshakes.end_exemptions()
         for side in self.sides():
-            if side.backend is None:
-                continue  # a client's side follows its backend's
-            is_cut = not self._let_through(side)
-            if is_cut != side.is_cut:
-                self._set_cut(side, is_cut)
+            if side.backend is not None:  # a client's side follows its backend's
+                self._review_cut(side, side.backend)
 
-    def _let_through(self, backend_side: Side) -> bool:
-        judge = self.network.judge
-        if judge is None:
-            return True
-        origin = backend_side.dial or backend_side.peer
-        assert origin is not None
-        assert origin.balancer is not None
-        assert backend_side.backend is not None
-        front = origin.balancer.route.front
-        return judge.let_through(backend_side.sock, origin.client_ip, front, backend_side.backend)
+    def _review_cut(self, backend_side: Side, backend: Backend) -> None:
+        is_cut = False
+        if (judge := self.network.judge) is not None:
+            origin = backend_side.dial or backend_side.peer
+            assert origin is not None
+            assert origin.balancer is not None
+            front = origin.balancer.route.front
+            is_cut = judge.is_path_cut(origin.client_ip, front, backend)
+            if not is_cut:
+                judge.let_through(backend_side.sock, origin.client_ip, front, backend)
+        if is_cut != backend_side.is_cut:
+            self._set_cut(backend_side, is_cut)
 
     def _set_cut(self, backend_side: Side, is_cut: bool) -> None:
         """Cut or heal an attempt to connect, or both sides of an open connection."""
         if backend_side.dial is not None:
             backend_side.dial.started_s = self._loop.time()  # its timeout does not count a fault
-            backend_side.dial.was_cut |= len(backend_side.dial.tried) == 1
+            backend_side.dial.record_cut()
             set_cut(backend_side, is_cut)
             return
         assert backend_side.peer is not None

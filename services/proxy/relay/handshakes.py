@@ -20,12 +20,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from . import packets, syn_filters
-from .cuts import Judge
 from .deadlines import CallLater
 from .dialer import NO_BACKEND, Dialer
 from .packets import Address, Syn
 from .sides import Dial, Listener
-from .wire import Wire
+from .sockets import Network
 
 HELD_MAX: Final = 4_096
 """The most SYNs that are held. One more drops the oldest, whose client will resend it."""
@@ -45,12 +44,14 @@ _ICMP_CODES: Final = {
 class Handshakes:
     """The held SYNs, and the listeners that hold them."""
 
-    def __init__(self, wire: Wire, dialer: Dialer, call_later: CallLater) -> None:
+    def __init__(self, network: Network, dialer: Dialer, call_later: CallLater) -> None:
+        wire = network.wire
+        assert wire is not None
         self.are_listeners_shared = False
         """Whether another proxy accepts from them too; see `share_listeners`."""
         self.fd = wire.fileno()
         """The descriptor that is readable when `read_syns` has work."""
-        self._judge: Judge | None = None
+        self._network = network
         self._wire = wire
         self._dialer = dialer
         self._call_later = call_later
@@ -104,12 +105,10 @@ class Handshakes:
             for listener in self._listeners.values():
                 syn_filters.drop_new_syns(listener.sock)
 
-    def set_judge(self, judge: Judge | None) -> None:
-        """Ignore the SYNs that a node fault cuts. No listener is exempt while there are faults."""
-        self._judge = judge
-        if judge is not None:
-            for listener in list(self._exempt.values()):
-                self._end_exemption(listener)
+    def end_exemptions(self) -> None:
+        """Hold the SYNs of all listeners. A node fault needs that, to ignore those that it cuts."""
+        for listener in list(self._exempt.values()):
+            self._end_exemption(listener)
 
     # -- one connection
 
@@ -183,7 +182,8 @@ class Handshakes:
             self._wire.release(syn)
             return
         client_ip, _ = syn.client
-        if self._judge is not None and self._judge.is_entry_cut(client_ip, balancer.route.front):
+        judge = self._network.judge
+        if judge is not None and judge.is_entry_cut(client_ip, balancer.route.front):
             return
         if len(self._dials) >= HELD_MAX:
             self._dialer.cancel(self._dials.pop(next(iter(self._dials))))
@@ -202,7 +202,7 @@ class Handshakes:
             return
         if self.are_listeners_shared or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
             return
-        if self._judge is not None:
+        if self._network.judge is not None:
             return
         self._exempt[address] = listener
         syn_filters.accept_all_syns(listener.sock)

@@ -90,3 +90,8 @@ class Dial(Struct, eq=False):
     first_error: int = 0  # the errno of the first attempt, if that has failed
     is_reported: bool = False
     was_cut: bool = False  # a node fault has silenced the first attempt
+
+    def record_cut(self) -> None:
+        """Note that a node fault silences the current attempt. Only the first one is reported."""
+        if len(self.tried) == 1:
+            self.was_cut = True

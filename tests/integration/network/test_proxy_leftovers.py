@@ -29,8 +29,8 @@ class IsolatedClients:
     def is_entry_cut(self, client_ip, front):
         return False
 
-    def let_through(self, leg, client_ip, front, backend):
-        return False
+    def is_path_cut(self, client_ip, front, backend):
+        return True
 
 
 async def test_an_isolated_client_ejects_no_backend():
