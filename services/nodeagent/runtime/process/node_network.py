@@ -7,6 +7,8 @@ outlives the agent. Everything here blocks for milliseconds; the runtime calls i
 import fcntl
 import os
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
@@ -40,8 +42,11 @@ class NodeNetwork:
 
     def ensure(self) -> None:
         """Create the bridge and the node's network, unless they are intact. Raises OSError."""
+        with self._bridge_lock(fcntl.LOCK_SH):
+            self._ensure()
+
+    def _ensure(self) -> None:
         config = self._config
-        self._networks.directory.mkdir(parents=True, exist_ok=True)
         if self._holder is None:  # a holder has created its bridge already
             network.ensure_bridge(config.bridge, self._gateway)
         if self._is_intact():
@@ -88,7 +93,10 @@ class NodeNetwork:
     def _is_intact(self) -> bool:
         if not self._id_file.exists() or not self._networks.is_mounted(self._config.node_ip):
             return False
-        return self._holder is not None or network.is_joined(self._interface)
+        if self._holder is not None:
+            return True
+        is_on_bridge = network.is_port_of(self._config.bridge, self._interface)
+        return is_on_bridge and network.is_joined(self._interface)
 
     def remove(self) -> None:
         """Remove the node's network; with the cluster's last one, also the bridge on the host."""
@@ -100,12 +108,18 @@ class NodeNetwork:
         )
         if config.is_rootless or config.keep_address:
             return
+        with self._bridge_lock(fcntl.LOCK_EX):
+            if not self._networks.files(NAMESPACE_SUFFIX):
+                network.remove_bridge(config.bridge, self._gateway)
+
+    @contextmanager
+    def _bridge_lock(self, operation: int) -> Iterator[None]:
+        """Keep the bridge from being removed under a node that has no namespace file yet."""
         directory = self._networks.directory
         directory.mkdir(parents=True, exist_ok=True)
         lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX)  # all nodes are removed at the same time
-            if not any(directory.glob(f"*{NAMESPACE_SUFFIX}")):
-                network.remove_bridge(config.bridge, self._gateway)
+            fcntl.flock(lock, operation)
+            yield
         finally:
             os.close(lock)
