@@ -2,7 +2,8 @@
 
 Each node has a *block* of pod addresses. The `silence` setting is the duration of its Lease. A node
 is *unreachable* while an annotation says so, or while `pybernetes node` has stopped or paused it.
-It then writes nothing to the API, and serves no logs or metrics.
+It then shortens its Lease once, so that its silence is soon noticed. It writes nothing else to the
+API, and serves no logs or metrics.
 """
 
 import asyncio

@@ -59,7 +59,7 @@ class Attachment(NamedTuple):
     neighbors: IPv4Network | None = None
     """In a rootless cluster, the bridge's other range: the nodes' for a pod, and the reverse."""
     is_node: bool = False
-    """Whether the namespace is a node's, which keeps the kernel's default sysctls."""
+    """Whether the namespace is a node's, which does not get the `default_sysctls` of a pod."""
 
 
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
@@ -265,9 +265,14 @@ def _connect(outside: Netlink, attachment: Attachment) -> None:
     between the machines. So with a `machine_ip`, the pod's routes get a smaller MTU. The
     interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
-    namespace_path, pod_address, gateway, bridge, interface, machine_ip, neighbors, _ = attachment
+    pod_address = attachment.pod_address
+    gateway = attachment.gateway
+    bridge = attachment.bridge
+    interface = attachment.interface
+    machine_ip = attachment.machine_ip
+    neighbors = attachment.neighbors
     underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
-    with namespace_path.open() as namespace:
+    with attachment.namespace_path.open() as namespace:
         mac = POD_MAC_PREFIX + pod_address.ip.packed
         outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
