@@ -26,6 +26,7 @@ from pybernetes.diagnosis.core import diagnose, ingress_problems
 from pybernetes.diagnosis.core.findings import Finding, LogRequest
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.diagnosis.secrets import read_secrets
+from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 from .changes import Changes
@@ -45,6 +46,8 @@ GRACE_MAX: Final = timedelta(hours=1)
 LOG_REFRESH_S: Final = 30.0
 """The refresh interval for a running container's log, and the retry delay after a failed read."""
 CACHED_LOGS_MAX: Final = 200
+
+_log = get_logger("console")
 
 
 def _refresh_interval_s(cpu_s: float) -> float:
@@ -118,9 +121,13 @@ async def follow_reports(
 
 async def follow_faults(snapshot: Snapshot, changes: Changes, directory: Path) -> None:
     """Poll the record of the node faults, which no object shows until a node is NotReady."""
+    was_readable = True
     while True:
         before = snapshot.faults
-        evidence.read_faults(snapshot, directory)
+        gaps = evidence.read_faults(snapshot, directory)
+        if gaps and was_readable:
+            _log.warning("the node faults shown may be outdated", why=gaps[0].reason)
+        was_readable = not gaps
         if snapshot.faults != before:
             changes.notify()
         await asyncio.sleep(FAULTS_TICK_S)
