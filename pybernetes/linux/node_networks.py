@@ -10,6 +10,7 @@ written once the network is complete, and its content tells that network from it
 
 import errno
 import socket
+from contextlib import ExitStack
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
@@ -89,31 +90,50 @@ class NodeNetworks:
             raise
         return True
 
+    def sockets(
+        self, node_ip: str, kind: int, count: int, protocol: int = 0, family: int = socket.AF_INET
+    ) -> list[socket.socket]:
+        """Return 1 to `count` non-blocking sockets in a node's network. Blocks. Raises OSError."""
+        path = self.namespace_file(node_ip)
+        if self.holder is None:
+            sockets = sockets_inside(path, count, family, kind, protocol)
+            for sock in sockets:
+                sock.setblocking(False)
+            return sockets
+        arguments = {"path": str(path), "family": family, "kind": kind, "protocol": protocol}
+        _, sockets = self.holder.call("node_socket", count=count, **arguments)
+        return sockets
+
     def socket(
         self, node_ip: str, kind: int, protocol: int = 0, family: int = socket.AF_INET
     ) -> socket.socket:
         """Return a non-blocking socket in a node's network. Blocks. Raises OSError."""
-        path = self.namespace_file(node_ip)
-        if self.holder is None:
-            sock = socket_inside(path, family, kind, protocol)
-            sock.setblocking(False)
-            return sock
-        arguments = {"path": str(path), "family": family, "kind": kind, "protocol": protocol}
-        _, sockets = self.holder.call("node_socket", **arguments)
-        return sockets[0]
+        (sock,) = self.sockets(node_ip, kind, 1, protocol, family)
+        return sock
 
 
-def socket_inside(
-    namespace: Path, family: int, kind: int = socket.SOCK_STREAM, protocol: int = 0
-) -> socket.socket:
-    """Return a socket in a network namespace. Blocks. Raises OSError.
+def socket_inside(namespace: Path, family: int) -> socket.socket:
+    """Return a TCP socket in a network namespace. Blocks. Raises OSError."""
+    (sock,) = sockets_inside(namespace, 1, family, socket.SOCK_STREAM, protocol=0)
+    return sock
+
+
+def sockets_inside(
+    namespace: Path, count: int, family: int, kind: int, protocol: int
+) -> list[socket.socket]:
+    """Return sockets in a network namespace. Blocks. Raises OSError.
 
     A socket stays in the namespace in which it was created. So a temporary thread enters the
-    namespace, creates the socket, and exits.
+    namespace, creates the sockets, and exits.
     """
 
-    def enter_and_create() -> socket.socket:
+    def enter_and_create() -> list[socket.socket]:
         namespaces.enter(namespace)
-        return socket.socket(family, kind, protocol)
+        with ExitStack() as cleanup:
+            sockets = [
+                cleanup.enter_context(socket.socket(family, kind, protocol)) for _ in range(count)
+            ]
+            cleanup.pop_all()
+        return sockets
 
     return in_own_thread(enter_and_create)

@@ -9,6 +9,7 @@ Node agents create and remove the namespaces. `NodeSockets` follows them, and mo
 
 import asyncio
 import socket
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
@@ -18,7 +19,7 @@ from typing import Final
 
 from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.linux.node_networks import NodeNetworks
-from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.linux.rootless_network import SOCKETS_MAX, RootlessNetwork
 from pybernetes.logs import get_logger
 
 from ..core import firewall, nft
@@ -31,6 +32,37 @@ TABLE: Final = "pybernetes-relay"
 RETRY_S: Final = 1.0
 
 log = get_logger("node-networks")
+
+
+class _Batches:
+    """Creates one node's sockets in growing batches, since entering its network is slow.
+
+    Spare sockets last only until the event loop's next turn.
+    """
+
+    def __init__(self, networks: NodeNetworks, node_ip: str) -> None:
+        self._networks = networks
+        self._node_ip = node_ip
+        self._spares: dict[int, list[socket.socket]] = {}
+        self._taken_counts: Counter[int] = Counter()
+        """How many sockets of each kind were taken in this turn."""
+
+    def take(self, kind: int) -> socket.socket:
+        """Return a non-blocking socket. Blocks. Raises OSError."""
+        if not self._spares.get(kind):
+            count = min(self._taken_counts[kind] + 1, SOCKETS_MAX)
+            self._spares[kind] = self._networks.sockets(self._node_ip, kind, count)
+        if not self._taken_counts:
+            asyncio.get_running_loop().call_soon(self._close_spares)
+        self._taken_counts[kind] += 1
+        return self._spares[kind].pop()
+
+    def _close_spares(self) -> None:
+        for sockets in self._spares.values():
+            for sock in sockets:
+                sock.close()
+        self._spares.clear()
+        self._taken_counts.clear()
 
 
 class NodeSockets:
@@ -103,10 +135,10 @@ class NodeSockets:
         """Prepare a node's network for listeners. Raises OSError."""
         if not self.networks.is_mounted(node_ip):
             return
-        create = partial(self.networks.socket, node_ip)
-        self._creators[node_ip] = create
+        self._creators[node_ip] = _Batches(self.networks, node_ip).take
         if self._wire is None:
             return
+        create = partial(self.networks.socket, node_ip)
         self._wire.add_node(node_ip, create)
         nftables = Nftables(partial(create, socket.SOCK_RAW, NETLINK_NETFILTER, socket.AF_NETLINK))
         try:

@@ -95,3 +95,18 @@ def test_a_network_that_cannot_be_entered_is_no_change_until_it_can(tmp_path: Pa
     namespace_file.rmdir()
     namespace_file.symlink_to("/proc/self/ns/net")
     assert [nodes.refresh(), nodes.refresh()] == [{NODE_IP}, set()]
+
+
+async def test_a_batch_of_sockets_leaves_no_spare_ones_open(tmp_path: Path):
+    require("root")
+    nodes = NodeSockets(tmp_path, GATEWAY, holder=None)
+    nodes.networks.namespace_file(NODE_IP).symlink_to("/proc/self/ns/net")
+    nodes.networks.id_file(NODE_IP).write_text("first boot")
+    nodes.refresh()
+    create = nodes.creator(NODE_IP)
+    descriptors = set(Path("/proc/self/fd").iterdir())
+    for kind in [socket.SOCK_STREAM, socket.SOCK_DGRAM] * 40:
+        with create(kind) as sock:
+            assert (sock.type, sock.getblocking()) == (kind, False)
+    await asyncio.sleep(0)
+    assert set(Path("/proc/self/fd").iterdir()) <= descriptors

@@ -26,7 +26,7 @@ from pybernetes.linux import namespaces, users
 from pybernetes.linux import rootless_network as protocol
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import Netlink
-from pybernetes.linux.node_networks import socket_inside
+from pybernetes.linux.node_networks import socket_inside, sockets_inside
 
 from . import network
 
@@ -108,7 +108,9 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
         case {"verb": "pod_socket", "path": path, "family": family}:
             return [socket_inside(Path(path), family)]
         case {"verb": "node_socket", "path": path, "family": family, "kind": kind}:
-            return [socket_inside(Path(path), family, kind, request["protocol"])]
+            return sockets_inside(
+                Path(path), request.get("count", 1), family, kind, request["protocol"]
+            )
     with _links_lock:
         _change_links(request, bridge)
     return []
