@@ -6,6 +6,7 @@ writes the markers, and the supervisor deletes each when its member is ready. A 
 marker nor data must get the data from a quorum of the others.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 from .plan import Process
@@ -14,6 +15,10 @@ from .spec import ClusterError, ClusterSpec
 
 MEMBER_FILE = "member.json"
 """A file present in every store member's data directory."""
+PARTS = ("wal/*.wal", "snapshots/*.snap")
+"""The patterns of a member's other data. Without its log, it would silently go back in time."""
+COMPLETE = "complete"
+"""A marker in a member's directory that has had all PARTS. A restored one has no log at first."""
 GUIDE = 'docs/backup.md, "Lost store data"'
 
 
@@ -26,6 +31,10 @@ def allow_first_start(spec: ClusterSpec) -> None:
 def note_ready(spec: ClusterSpec, name: str) -> None:
     """Record that a process is ready: a store member has data from then on."""
     remove_marker(_marker(spec, name))
+    directory = spec.data_dir / name
+    if name in _members(spec) and _has_all_parts(directory):
+        with suppress(OSError):  # a full disk must not stop the supervisor
+            (directory / COMPLETE).touch()
 
 
 def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:
@@ -40,7 +49,7 @@ def lost(spec: ClusterSpec) -> list[str]:
     return [
         name
         for name in _members(spec)
-        if not (_marker(spec, name).exists() or (spec.data_dir / name / MEMBER_FILE).exists())
+        if not (_marker(spec, name).exists() or _has_data(spec, name))
     ]
 
 
@@ -54,6 +63,18 @@ def check(spec: ClusterSpec) -> None:
             " member, or restore a backup"
             f" ({GUIDE}); to start with an empty cluster, run `pybernetes down --purge` first"
         )
+
+
+def _has_data(spec: ClusterSpec, name: str) -> bool:
+    directory = spec.data_dir / name
+    # A member that lags may be killed while it replaces its log. Other machines then repair it.
+    must_be_complete = not spec.machine and (directory / COMPLETE).exists()
+    has_lost_a_part = must_be_complete and not _has_all_parts(directory)
+    return (directory / MEMBER_FILE).exists() and not has_lost_a_part
+
+
+def _has_all_parts(directory: Path) -> bool:
+    return all(any(directory.glob(pattern)) for pattern in PARTS)
 
 
 def _members(spec: ClusterSpec) -> list[str]:
