@@ -193,6 +193,8 @@ def _update_running_cluster(
         # The check may start gRPC threads, after which this process could not fork services.
         forks.check_in_fork(partial(node_sizes.require_fit, spec))
 
+    if not runs_old_code:  # otherwise the next supervisor does that
+        certificates.replace_deleted(saved)
     if request.overrides.keys() & BACKUP_SCHEDULE:
         saved = _change_backups(saved, request.overrides, supervisor_pid)
     external_etcd.install(spec, request.etcd_content)

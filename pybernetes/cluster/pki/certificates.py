@@ -128,10 +128,33 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
         key = spec.pki / directory / "ca.key"
         must_exist = is_running or cert.exists()
         if must_exist and not (cert.exists() and key.exists()):
-            raise ClusterError(
-                f"{key if cert.exists() else cert} is missing: restore it, or replace the CAs as"
-                " docs/security.md describes"
-            )
+            raise _lost(key if cert.exists() else cert)
+
+
+def replace_deleted(spec: ClusterSpec) -> None:
+    """Reissue the certificates and the kubeconfig that a running cluster has lost.
+
+    Raises ClusterError if it has lost a CA or the signing key.
+    """
+    if spec.worker:
+        return
+    if not spec.pki.exists():
+        raise _lost(spec.pki)
+    recorded = [Path(path) for path, *_ in _last_check(spec).get("files", ())]
+    if all(path.exists() for path in recorded):
+        return
+    with locked(spec):  # waits for a supervisor that is still issuing
+        require_cas(spec, is_running=True)
+        if not (spec.pki / SIGNING_KEY).exists():
+            raise _lost(spec.pki / SIGNING_KEY)
+    Issuing(spec, is_running=True).wait()
+
+
+def _lost(path: Path) -> ClusterError:
+    return ClusterError(
+        f"{path} is missing: restore it, or replace the CAs as docs/security.md describes. To start"
+        " with an empty cluster, run `pybernetes down --purge` first"
+    )
 
 
 def _issue_and_record(

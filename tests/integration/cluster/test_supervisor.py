@@ -235,6 +235,17 @@ def test_startup_fails_after_store_data_loss_and_documented_recovery_works(tmp_p
         cluster.kubectl("get", "configmap", "kept")
 
 
+def test_up_replaces_deleted_credentials_of_a_running_cluster_but_no_signing_key(tmp_path):
+    with running(LocalCluster(tmp_path / "c")) as cluster:
+        for name in ("kubeconfig", "pki/scheduler.key"):
+            (cluster.data_dir / name).unlink()
+        run(*cluster.up_command)
+        cluster.kubectl("get", "nodes")
+        assert (cluster.data_dir / "pki/scheduler.key").exists()
+        (cluster.data_dir / "pki/sa.key").unlink()
+        assert "sa.key is missing" in failing(*cluster.up_command[1:])
+
+
 def test_stopped_cluster_keeps_its_cidrs_and_rejects_an_empty_store(tmp_path):
     with running(LocalCluster(tmp_path / "c")) as cluster:
         cluster.down()
