@@ -19,6 +19,7 @@ from pybernetes.operations.down import stop, stop_without_spec
 from pybernetes.operations.machines import local
 from pybernetes.operations.purge import purge
 from pybernetes.operations.systemd import service as systemd
+from pybernetes.services.nodeagent.host import private_dirs
 
 from .arguments import Commands, data_dir, existing_cluster, running_clusters_hint, sudo_hint
 
@@ -33,12 +34,14 @@ def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
     if not (directory.exists() or remains.exist(directory) or systemd.find(directory)):
         _down_in_docker_without_files(arguments)
-        return 0
-    with directory_lock.held(directory):
-        if data_dirs.exists(directory):
-            _down_with_spec(arguments)
-        else:
-            _down_without_spec(arguments)
+    else:
+        with directory_lock.held(directory):
+            if data_dirs.exists(directory):
+                _down_with_spec(arguments)
+            else:
+                _down_without_spec(arguments)
+    if arguments.purge:
+        private_dirs.prune()  # unregisters the directory, also if something else has deleted it
     return 0
 
 

@@ -46,6 +46,7 @@ def serve() -> None:
     gc.disable()
     gc.collect()
     gc.freeze()
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a KeyboardInterrupt would print a traceback
     while True:
         data, descriptors = receive(control, size=1, descriptors_max=1)
         if not data:

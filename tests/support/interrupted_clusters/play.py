@@ -9,6 +9,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from pybernetes.cluster.store_data import GUIDE
 from tests.support import image_layers
 from tests.support.waiting import Progress
 
@@ -30,7 +31,11 @@ TITLES = {
     Victim.HOLDER: r"pybernetes-network ",
     Victim.EVERYTHING: r"",
 }
-IRREPLACEABLE = re.compile(r"cluster\.json|pki(/etcd)?(/(ca\.crt|ca\.key|sa\.key))?|store-\d(/.*)?")
+IRREPLACEABLE = re.compile(
+    r"cluster\.json"
+    r"|pki(/etcd)?(/(ca\.crt|ca\.key|sa\.key))?"
+    r"|store-\d(\.new|/member\.json|/wal.*|/snapshots.*)?"
+)
 """Without one of these, `up` may refuse to start."""
 DOWN = ("pybernetes", "down")
 PURGE = (*DOWN, "--purge")
@@ -207,8 +212,8 @@ class Player:
         up = self._shell.start(*self._up())
         if self._shell.finish(up) != 0:
             assert IRREPLACEABLE.fullmatch(self._deleted), f"the next up fails:\n{up.output}"
-            names_the_loss = Path(self._deleted).parts[0] in up.output
-            names_a_way_out = "down --purge" in up.output
+            names_the_loss = Path(self._deleted).parts[0].removesuffix(".new") in up.output
+            names_a_way_out = "down --purge" in up.output or GUIDE in up.output
             assert names_the_loss, f"up does not name {self._deleted}:\n{up.output}"
             assert names_a_way_out, f"up names no way out:\n{up.output}"
             self._purge()

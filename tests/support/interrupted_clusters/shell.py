@@ -89,7 +89,9 @@ class Shell:
         exit_code = command.wait()
         last_line = command.output.strip().rpartition("\n")[2]
         self.tell(f"pid {command.pid}: {forks.describe_exit(exit_code)}: {last_line[:200]}")
-        has_crashed = command.words[0] == "pybernetes" and "Traceback (most" in command.output
+        # Python prints a traceback for a SIGINT that comes before the program's first line.
+        has_traceback = "Traceback (most" in command.output and last_line != "KeyboardInterrupt"
+        has_crashed = command.words[0] == "pybernetes" and has_traceback
         assert not has_crashed, f"{command} crashes:\n{command.output}"
         return exit_code
 
