@@ -69,7 +69,10 @@ def main(directory: str, bytes_max: str, records_owners: str) -> int:
         output = str(error)
     except Exception as error:  # tarfile and each decompressor have errors of their own
         output = f"damaged: {str(error) or type(error).__name__}"
-    os.write(sys.stdout.fileno(), output.encode(errors="replace"))
+    try:
+        os.write(sys.stdout.fileno(), output.encode(errors="replace"))
+    except BrokenPipeError:  # the caller was killed
+        return 1
     return exit_code
 
 
