@@ -87,6 +87,7 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
         rootless.stop(spec)
 
     kill_unrecorded_services(spec)
+    finish_interrupted_sweep(spec)
     fault_record.delete(spec)
     running = run_dir.running_pids(spec.run)
     # First end the processes that would react to stopping pods, such as agents and controllers.
@@ -105,6 +106,15 @@ def kill_unrecorded_services(spec: ClusterSpec) -> None:
     # One of them may be a supervisor that has lost its lock file, and restarts the others.
     while unrecorded_pids := remains.service_pids(spec.data_dir) - recorded_pids:
         run_dir.end(unrecorded_pids, grace_s=0)
+
+
+def finish_interrupted_sweep(spec: ClusterSpec) -> None:
+    """Kill the pods that a killed `remains.remove` has only stopped. Raises ClusterError.
+
+    A node agent would adopt them as running, and wait for their shims forever.
+    """
+    if remains.has_stopped_shim(spec.data_dir) and not fault_record.has_paused_node(spec):
+        remains.remove(spec.data_dir, keeps_containers=True)
 
 
 def sweep(spec: ClusterSpec) -> None:

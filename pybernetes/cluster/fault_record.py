@@ -56,6 +56,15 @@ def cut_off_agents(spec: ClusterSpec) -> set[str]:
     }
 
 
+def has_paused_node(spec: ClusterSpec) -> bool:
+    """Return whether a user has paused a node. A damaged record counts as none."""
+    try:
+        faults = read(spec)
+    except ClusterError:
+        return False
+    return any(faults.has(Kind.PAUSE, spec.node_name(number)) for number in spec.node_numbers)
+
+
 def is_paused_on_purpose(spec: ClusterSpec, process: str) -> bool:
     """Return whether a user has paused a frozen process, by itself or with its node."""
     if run_dir.pause_marker(spec.run, process).exists():

@@ -201,6 +201,7 @@ def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     NETWORK process holds a rootless cluster's namespaces.
     """
     cleanup.kill_unrecorded_services(spec)
+    cleanup.finish_interrupted_sweep(spec)
     running = run_dir.running_pids(spec.run)
     agent_pids = [pid for name, pid in running.items() if name.startswith("node-")]
     run_dir.end(agent_pids, grace_s=0)  # on SIGTERM they may be configured to stop their pods

@@ -18,9 +18,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pybernetes.linux import IS_LINUX
+from pybernetes.linux.pids import thread_states
 
 from ..errors import ClusterError
-from . import processes
+from . import marks, processes
 from .remain import Remain
 
 
@@ -61,6 +62,12 @@ def service_pids(data_dir: Path) -> set[int]:
     A fork of one of them counts too. The calling process and its ancestors do not.
     """
     return {process.pid for process in processes.find(data_dir).own if process.is_service}
+
+
+def has_stopped_shim(data_dir: Path) -> bool:
+    """Return whether a signal has stopped a shim, as `remove` does before it kills."""
+    shims = [process for process in processes.find(data_dir).own if process.program == marks.SHIM]
+    return any("T" in thread_states(shim.pid) for shim in shims)
 
 
 def data_directories() -> set[Path]:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import run_dir
+from pybernetes.cluster.remains import processes
 from pybernetes.linux.pids import read_proc_file
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run
 from tests.support.traces import interfaces, traces
@@ -62,6 +63,15 @@ def test_a_cluster_removes_itself_when_its_directory_is_deleted(cluster):
     until(find_traces, [])
     cluster.up()
     assert pod_names(cluster) == []
+
+
+def test_down_finishes_a_removal_that_was_killed_after_stopping_the_shims(cluster):
+    find_traces = start_with_a_pod(cluster)
+    run_dir.end([supervisor_of(cluster)], grace_s=0)
+    for process in processes.find(cluster.data_dir).own:
+        os.kill(process.pid, signal.SIGSTOP)
+    cluster.down()
+    assert find_traces() == []
 
 
 def test_list_and_down_find_a_cluster_without_supervisor_and_files(cluster):
