@@ -1,28 +1,33 @@
 """Finds and removes what a cluster has on the host, given only the path of its data directory.
 
-The directory may be gone, and any process may have been killed. So nothing here reads a file of the
-cluster. Each *remain* carries a mark of its owner instead (ADR 0051):
+The directory may be gone, and any process may have been killed. So nothing here depends on a file
+of the cluster. Each *remain* carries a mark of its owner instead (ADR 0051):
 
-    processes    a title or a command line that has the path; or an ancestor with one
+    processes    a title that has the path, an ancestor with one, a pod's mounts, or a scope
     mounts       a place among the directories that node agents make for pods
     network      a bridge that is named after the path, and claims on address ranges
+    engines      labels with the name of the bridge, whose alias names the engine
     cgroups      a name that derives from the path
 
-A *twin* is another cluster with the same path, in other namespaces or of another user. What a twin
-may be using stays.
+A *twin* is another cluster with the same path, in other namespaces. What it may be using stays.
 
 Finding imports nothing slow. Removing calls the code of the service that owns the resource.
 """
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.pids import thread_states
 
 from ..errors import ClusterError
+from ..spec import ClusterSpec
 from . import marks, processes
 from .remain import Remain
+
+PASSES_MAX: Final = 10
+"""Limits the passes of a removal. One pass may uncover a mount that another has hidden."""
 
 
 def exist(data_dir: Path) -> bool:
@@ -47,11 +52,14 @@ def remove(data_dir: Path, *, keeps_containers: bool = False) -> None:
     """
     found = processes.kill_all(data_dir)
     failures = [f"{processes.describe(process)}: it cannot be killed" for process in found.own]
-    for remain in _resources(data_dir, found):
+    failures += _remove_resources(data_dir, found, keeps_containers=keeps_containers)
+    if IS_LINUX and not (keeps_containers or found.has_twin or failures):
+        from . import engines
+
         try:
-            remain.remove()
+            engines.remove_stopped(ClusterSpec(data_dir=data_dir))
         except OSError as error:
-            failures.append(f"{remain.description}: {error}")
+            failures.append(f"stopped containers: {error}")
     if failures:
         raise ClusterError("\n  ".join((f"cannot remove all remains of {data_dir}:", *failures)))
 
@@ -75,12 +83,40 @@ def data_directories() -> set[Path]:
     return processes.data_directories()
 
 
-def _resources(data_dir: Path, found: processes.Found) -> Iterator[Remain]:
+def _remove_resources(
+    data_dir: Path, found: processes.Found, *, keeps_containers: bool
+) -> list[str]:
+    """Remove all remains but the processes; describe those that stay."""
+    for _ in range(PASSES_MAX):
+        remains = list(_resources(data_dir, found, keeps_containers=keeps_containers))
+        failures = []
+        for remain in remains:
+            try:
+                remain.remove()
+            except OSError as error:
+                failures.append(f"{remain.description}: {error}")
+                if remain.needs_later_ones:
+                    break
+        if failures or not remains:
+            return failures
+    return [f"{remain.description}: it is still there" for remain in _resources(data_dir, found)]
+
+
+def _resources(
+    data_dir: Path, found: processes.Found, *, keeps_containers: bool = False
+) -> Iterator[Remain]:
     """Yield all remains but the processes, in the order for their removal."""
     if not IS_LINUX:
         return
-    from . import cgroups, mounts, network
+    from . import cgroups, engines, mounts, network
 
-    yield from cgroups.find(data_dir, has_twin=bool(found.twins))
-    yield from mounts.find(data_dir)
-    yield from network.find(data_dir, is_supervised=found.is_supervised)
+    spec = ClusterSpec(data_dir=data_dir)
+    has_network = network.has_own(spec, is_supervised=found.is_supervised)
+    if has_network:
+        yield from engines.find(spec.bridge, keeps_containers=keeps_containers)
+    if not found.has_twin:  # cgroups are not in any of the namespaces that separate a twin
+        yield from cgroups.find(data_dir)
+    if not found.is_directory_shared:
+        yield from mounts.find(data_dir)
+    if has_network:
+        yield from network.find(spec)

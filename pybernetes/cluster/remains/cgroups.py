@@ -16,9 +16,9 @@ from ..spec import NODES_MAX
 from .remain import Remain
 
 
-def find(data_dir: Path, *, has_twin: bool) -> Iterator[Remain]:
-    """Yield each node's root cgroup. A twin has the same names, so then none is provably ours."""
-    roots = set() if has_twin else _all_roots()
+def find(data_dir: Path) -> Iterator[Remain]:
+    """Yield each node's root cgroup."""
+    roots = _all_roots()
     if not roots:
         return
     node_dirs = (data_dir / "nodes" / f"node-{number}" for number in range(1, NODES_MAX + 1))

@@ -2,7 +2,8 @@
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -54,7 +55,7 @@ def namespaces_of(pid: int) -> Namespaces:
 
 
 def sees_same_directory(pid: int, directory: Path) -> bool:
-    """Return whether a path leads to the same place for a process in another mount namespace.
+    """Return whether a path leads to the same place for another process.
 
     If the directory is gone, its nearest remaining ancestor is compared.
     """
@@ -65,7 +66,7 @@ def sees_same_directory(pid: int, directory: Path) -> bool:
         return False
 
 
-def containers(pids: Sequence[int], data_dir: Path) -> Iterator[int]:
+def containers(pids: Iterable[int], data_dir: Path) -> Iterator[int]:
     """Yield the processes that are in the PID namespace of one of a cluster's containers.
 
     A container dies with its shim, unless its program changes its user. Its mounts still tell whose
@@ -79,6 +80,18 @@ def containers(pids: Sequence[int], data_dir: Path) -> Iterator[int]:
             is_container_by_namespace[pid_namespace] = _has_shared_file(pid, data_dir)
         if is_container_by_namespace[pid_namespace]:
             yield pid
+
+
+def scope_members(data_dir: Path) -> Iterator[int]:
+    """Yield the processes in the systemd scope of a rootless cluster."""
+    if not IS_LINUX:
+        return
+    from pybernetes.services.nodeagent.cgroups import delegation
+
+    for scope in delegation.scopes_of(data_dir):
+        for cgroup, _, _ in os.walk(scope):
+            with suppress(OSError):  # systemd has removed the cgroup meanwhile
+                yield from map(int, Path(cgroup, "cgroup.procs").read_bytes().split())
 
 
 def _has_shared_file(pid: int, data_dir: Path) -> bool:

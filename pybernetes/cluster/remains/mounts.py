@@ -11,7 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from pybernetes.formats.mountinfo import Mounted
 from pybernetes.linux import mounting
+from pybernetes.linux.mounting import MS
 
 from .remain import Remain
 
@@ -19,29 +21,40 @@ OWN_PLACES: Final = re.compile(
     r"""
     run/node-networks/[^/]+\.netns
     | nodes/node-\d+/(
-        (pods | volumes | docker | cri)/[^/]+/.+  # in the directory of a pod
+        pods/[^/]+/(netns | ipcns | userns | shm)
+        | (volumes | memory)/[^/]+/.+             # in the volumes of a pod
         | (csi | plugins/kubernetes\.io/csi)/.+   # the staged volumes of CSI drivers
     )
     """,
     re.VERBOSE | re.DOTALL,
 )
-MEMORY: Final = re.compile(r"nodes/node-\d+/memory(/.+)?", re.DOTALL)
-"""Matches the tmpfs with the Secrets and other volumes of a node's pods, and all that is on it."""
+MEMORY: Final = re.compile(r"nodes/node-\d+/memory")
+"""Matches the place of the tmpfs with the Secrets and other volumes of a node's pods."""
 
 
 def find(data_dir: Path) -> Iterator[Remain]:
-    """Yield the mounts, the latest first."""
+    """Yield the mounts, except those that go with another one of them."""
     top = os.path.realpath(data_dir)
-    for mounted in reversed(mounting.below(top)):
-        place = os.path.relpath(mounted.path, top)
-        if OWN_PLACES.fullmatch(place) or MEMORY.fullmatch(place):
+    own = {mounted.id: mounted for mounted in mounting.below(top) if _is_own(mounted, top)}
+    for mounted in reversed(own.values()):
+        if mounted.parent_id not in own:
             yield Remain(f"mount {mounted.path}", partial(_unmount, mounted.path))
 
 
+def _is_own(mounted: Mounted, data_dir: str) -> bool:
+    place = os.path.relpath(mounted.path, data_dir)
+    if MEMORY.fullmatch(place):
+        return mounted.type == "tmpfs" and "mode=700" in mounted.options.split(",")
+    return OWN_PLACES.fullmatch(place) is not None
+
+
 def _unmount(path: str) -> None:
+    """Detach a mount with all that is mounted on it."""
     try:
+        # A subPath of a hostPath volume has copies of the user's mounts. Unmounting a shared copy
+        # would unmount the original too.
+        mounting.change(path, MS.REC | MS.PRIVATE)
         mounting.unmount(path)
     except OSError as error:
-        # The unmounting of a peer may have propagated here.
-        if error.errno not in (errno.EINVAL, errno.ENOENT):
+        if error.errno not in (errno.EINVAL, errno.ENOENT):  # it is gone, or still covered
             raise

@@ -24,25 +24,33 @@ EXIT_WAIT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.02
 
 
-def find(data_dir: Path, *, is_supervised: bool) -> Iterator[Remain]:
-    """Yield the bridge and the claims. `is_supervised` says that the cluster's supervisor runs."""
-    if os.geteuid() != 0:
-        return
-    spec = ClusterSpec(data_dir=data_dir)
-    has_bridge = _has_link(spec.bridge)
-    # The claim of isolation is last, because it tells how to remove the rules of the pods.
-    claims = sorted(network_claims.of(data_dir / "proxy"))
-    if not has_bridge and not claims:
-        return
-    if not is_supervised and _is_bound_by_another(spec.control_address):
-        return  # a twin that shares this network namespace, and so has the same names
-    if has_bridge:
+def find(spec: ClusterSpec) -> Iterator[Remain]:
+    """Yield the bridge and the claims."""
+    if _has_link(spec.bridge):
         yield Remain(f"link {spec.bridge}", partial(_remove_bridge, spec.bridge))
+    # The claim of isolation is last, because it tells how to remove the rules of the pods.
+    claims = sorted(_claims(spec))
     is_isolated = any(claim.purpose == Purpose.ISOLATION for claim in claims)
     for claim in claims:
         kind = "firewall table" if claim.purpose == Purpose.ISOLATION else "routes and rules"
-        removal = partial(_remove_claimed, claim, spec.bridge if is_isolated else "")
-        yield Remain(f"{kind} for {claim.network}", removal)
+        removal = partial(_remove_claimed, claim, spec.bridge, is_isolated=is_isolated)
+        needs_isolation_claim = claim.purpose == Purpose.PODS
+        yield Remain(f"{kind} for {claim.network}", removal, needs_later_ones=needs_isolation_claim)
+
+
+def has_own(spec: ClusterSpec, *, is_supervised: bool) -> bool:
+    """Return whether a bridge or a claim has the cluster's name, and is not a twin's.
+
+    A twin in this network namespace has the same names. It also has the same control socket, which
+    is the cluster's own if its supervisor runs (`is_supervised`).
+    """
+    if os.geteuid() != 0 or not (_has_link(spec.bridge) or _claims(spec)):
+        return False
+    return is_supervised or not _is_bound_by_another(spec.control_address)
+
+
+def _claims(spec: ClusterSpec) -> list[Claim]:
+    return network_claims.of(spec.data_dir / "proxy")
 
 
 def _has_link(name: str) -> bool:
@@ -61,16 +69,15 @@ def _remove_bridge(name: str) -> None:
     remove_unused_iptables()
 
 
-def _remove_claimed(claim: Claim, local_bridge: str) -> None:
+def _remove_claimed(claim: Claim, bridge: str, *, is_isolated: bool) -> None:
     from pybernetes.services.proxy import cleanup
-    from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
     # A cluster that has reserved the range takes its routes and rules over, even if it is of a
     # release that makes no claims.
     reservation = networks.reservation_address(str(claim.network))
     if claim.purpose == Purpose.ISOLATION or not _is_bound_by_another(reservation):
-        cleanup.remove_claimed(claim, local_bridge)
-        remove_unused_iptables()
+        cleanup.remove_claimed(claim, local_bridge=bridge if is_isolated else "")
+    _remove_bridge(bridge)  # its iptables rule is still there if another program has deleted it
     network_claims.release(claim)
 
 

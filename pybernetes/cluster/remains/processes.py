@@ -20,6 +20,9 @@ from ..run_dir import KILL_TIMEOUT_S
 from ..titles import Title
 from . import marks
 
+ROUNDS_MAX: Final = 100
+"""Limits the search for new processes, in case some cannot be stopped and keep forking."""
+
 
 class Process(NamedTuple):
     """A process of a cluster."""
@@ -39,25 +42,24 @@ class Found(NamedTuple):
 
     own: tuple[Process, ...] = ()
     """Those of the cluster, parents first, but neither the caller nor its ancestors."""
-    twins: frozenset[int] = frozenset()
     is_supervised: bool = False
-
-
-ROUNDS_MAX: Final = 100
-"""Limits the search for new processes, in case some cannot be stopped and keep forking."""
+    has_twin: bool = False
+    """Whether this user has another cluster with that path."""
+    is_directory_shared: bool = False
+    """Whether the path leads to the same directory for such a twin."""
 
 
 def find(data_dir: Path) -> Found:
-    """Return the processes of the cluster with this data directory, and those of its twins."""
+    """Return the processes of the cluster with this data directory."""
     arguments_by_pid = process_table.arguments()
     marked = _marked(arguments_by_pid).get(data_dir, {})
-    in_containers = set(marks.containers(list(arguments_by_pid), data_dir))
-    if not marked and not in_containers:
+    contained = {*marks.containers(arguments_by_pid, data_dir), *marks.scope_members(data_dir)}
+    if not marked and not contained:
         return Found()
     table = process_table.entries(arguments_by_pid)
     tops, twins = _judge(marked, table)
-    if not twins:  # otherwise, the containers may be a twin's
-        tops |= in_containers
+    if not twins:  # otherwise, an orphan may be a twin's
+        tops |= {pid for pid in contained if _is_unmarked_family(pid, marked, table)}
     spared = {os.getpid(), *process_table.ancestors(os.getpid(), table)}
     own = []
     for pid in process_table.parents_first(table):
@@ -69,8 +71,16 @@ def find(data_dir: Path) -> Found:
         is_inherited = pid not in marked and nearest and nearest.program == titles.SUPERVISOR
         if not is_inherited:
             own.append(Process(pid, table[pid], marked[pid].program if pid in marked else ""))
-    is_supervised = any(marked[pid].program == titles.SUPERVISOR for pid in tops & marked.keys())
-    return Found(tuple(own), frozenset(twins), is_supervised)
+    return Found(
+        own=tuple(own),
+        is_supervised=any(marked[pid].program == titles.SUPERVISOR for pid in tops & marked.keys()),
+        has_twin=bool(twins),
+        is_directory_shared=any(marks.sees_same_directory(pid, data_dir) for pid in twins),
+    )
+
+
+def _is_unmarked_family(pid: int, marked: Mapping[int, Title], table: Mapping[int, Entry]) -> bool:
+    return marked.keys().isdisjoint((pid, *process_table.ancestors(pid, table)))
 
 
 def data_directories() -> set[Path]:
@@ -141,12 +151,13 @@ def _marked(arguments_by_pid: Mapping[int, list[str]]) -> dict[Path, dict[int, T
 
 
 def _judge(marked: Mapping[int, Title], table: Mapping[int, Entry]) -> tuple[set[int], set[int]]:
-    """Divide the topmost of the processes that name one directory into ours and those of twins."""
+    """Divide this user's topmost processes that name one directory into ours and those of twins."""
     here = marks.namespaces_of(os.getpid())
     places = {
         pid: marks.namespaces_of(pid)
         for pid in marked
-        if pid in table and marked.keys().isdisjoint(process_table.ancestors(pid, table))
+        if process_table.user_of(pid) == os.getuid()
+        and marked.keys().isdisjoint(process_table.ancestors(pid, table))
     }
     foreign_networks = set(_foreign_networks(marked, places, here))
     own = set()
@@ -160,7 +171,7 @@ def _judge(marked: Mapping[int, Title], table: Mapping[int, Entry]) -> tuple[set
             and (place.net == here.net or may_have_own_network)
             and (place.mnt == here.mnt or marks.sees_same_directory(pid, marked[pid].data_dir))
         )
-        if is_here and process_table.user_of(pid) == os.getuid():
+        if is_here:
             own.add(pid)
         elif process_table.arguments_of(pid):  # otherwise, it has exited meanwhile
             twins.add(pid)

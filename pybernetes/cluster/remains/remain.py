@@ -10,3 +10,5 @@ class Remain(NamedTuple):
     description: str
     remove: Callable[[], None]
     """Raises OSError. It is no error if the thing has gone meanwhile."""
+    needs_later_ones: bool = False
+    """Whether the remains that follow it must stay while it does, as they lead to it."""

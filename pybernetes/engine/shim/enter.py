@@ -49,6 +49,8 @@ def enter(
     pid = os.fork()
     if pid == 0:
         _be_command(spec, streams, container_pid)
+    if watches_background:
+        leftovers.tie_to_descriptors(pid)  # they stay open until this process exits
     for descriptor in streams:
         os.close(descriptor)
     code = _wait_or_kill(pid, interrupting_fds=[client.fileno(), container_exit_fd])

@@ -21,8 +21,8 @@ from typing import NamedTuple, NoReturn
 from pybernetes.linux import prctl
 from pybernetes.linux.pids import start_time
 
-from ..spec import Spec, Started, StartError, describe
-from . import exit_codes, records
+from ..spec import PLAIN, Spec, Started, StartError, describe
+from . import exit_codes, leftovers, records
 from .console import READ_BYTES, create_pipes, listen
 from .descriptors import Streams, is_readable, receive
 from .log import now
@@ -49,6 +49,7 @@ class Launched(NamedTuple):
     - `listener`: the socket that clients attach to
     - `stdout`, `stderr`, `stdin`: the pipes, as far as the container has them
     - `layer N`: a lock that keeps the image store from removing a layer
+    - `tie N`: see `leftovers.tie_to_descriptors`
     """
     has_stdin: bool
     stdin_once: bool
@@ -73,6 +74,8 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
     started_at = now()
     pid, to_child = _fork_first_process(spec, pipes.container_ends)
     descriptors["first process"] = to_child.detach()
+    if spec.mode == PLAIN:  # neither a PID namespace nor a tracer ends its other processes
+        descriptors["tie 1"], descriptors["tie 2"] = leftovers.tie_to_descriptors(pid)
     started = Started(
         started_at=started_at,
         pid=pid,

@@ -5,12 +5,14 @@ descendants become its children. So it finds even the processes that have left t
 process group, except under gVisor, which lacks that adoption.
 """
 
+import fcntl
 import os
 import signal
 import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+F_SETSIG = 10
 POLL_S = 0.01
 POLLS_MAX = 200
 """Limits the wait for killed processes: a process that has switched users may be unkillable."""
@@ -42,6 +44,21 @@ def kill(*, process_group: int, cgroups: Sequence[str]) -> None:
     _kill_children()
     if cgroups:
         _kill_listed(cgroups[0])  # each hierarchy has the same members
+
+
+def tie_to_descriptors(process_group: int) -> tuple[int, int]:
+    """Have the kernel kill a process group when either of the returned descriptors is closed.
+
+    A shim that keeps both open thus takes the group with it, even if it gets SIGKILL. They are the
+    ends of a pipe, and each asks for SIGKILL in place of SIGIO when the other end is closed.
+    """
+    ends = os.pipe()
+    with suppress(OSError):  # gVisor may refuse; then only the first process dies with the shim
+        for end in ends:
+            fcntl.fcntl(end, fcntl.F_SETOWN, -process_group)
+            fcntl.fcntl(end, F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+    return ends
 
 
 def end_descendants() -> None:

@@ -6,7 +6,6 @@ move it into a delegated scope. There its nodes may create cgroups. If the user 
 when the last process has exited. Source: org.freedesktop.systemd1(5).
 """
 
-import hashlib
 import os
 import select
 import shutil
@@ -22,7 +21,6 @@ from pybernetes.linux.process_title import set_process_title
 from pybernetes.services.nodeagent.cgroups import delegation
 
 SYSTEMD: Final = "org.freedesktop.systemd1"
-SLICE: Final = "app.slice"
 TIMEOUT_S: Final = 5
 UNLIMITED: Final = str(2**64 - 1)
 
@@ -35,10 +33,8 @@ def enter(directory: Path) -> Callable[[], None]:
     """
     if delegation.scope_restriction() or shutil.which("busctl") is None:
         return lambda: None
-    prefix = f"pybernetes-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:10]}"
-    slice_cgroup = delegation.user_manager() / SLICE
     pid = str(os.getpid())
-    if scope := next(filter(_is_populated, slice_cgroup.glob(f"{prefix}-*.scope")), None):
+    if scope := next(filter(_is_populated, delegation.scopes_of(directory)), None):
         # A cgroup that passes controllers to its children cannot hold processes itself. So the
         # supervisor joins the child cgroup `LEAF`.
         with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
@@ -48,7 +44,7 @@ def enter(directory: Path) -> Callable[[], None]:
         call = ["AttachProcessesToUnit", "ssau", scope.name, f"/{delegation.LEAF}", "1", pid]
     else:
         # The name has the PID, because systemd may still be removing the previous scope.
-        scope = slice_cgroup / f"{prefix}-{pid}.scope"
+        scope = Path(f"{delegation.scope_prefix(directory)}-{pid}.scope")
         call = _new_scope_arguments(scope.name, pid)
         if "/session-" in delegation.own_cgroup() and not delegation.is_lingering():
             forks.fork(lambda: _keep_session(directory, scope, int(pid)))
@@ -63,7 +59,7 @@ def _new_scope_arguments(name: str, pid: str) -> list[str]:
     # Each property is a name, a D-Bus type and a value.
     properties = (
         ("Description", "s", "Pybernetes cluster"),
-        ("Slice", "s", SLICE),
+        ("Slice", "s", delegation.SLICE),
         ("Delegate", "b", "true"),
         ("TasksMax", "t", UNLIMITED),
         ("CollectMode", "s", "inactive-or-failed"),

@@ -7,6 +7,7 @@ This module must be quick to import, because creating the scope is the first ste
 `pybernetes up`. Source: systemd's CGROUP_DELEGATION.md.
 """
 
+import hashlib
 import os
 import pwd
 import re
@@ -21,6 +22,7 @@ from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
 MOUNT: Final = Path("/sys/fs/cgroup")
+SLICE: Final = "app.slice"
 LEAF: Final = "init"
 """The name of the child cgroup to which the processes of a v2 cgroup are moved.
 
@@ -45,6 +47,18 @@ def user_manager() -> Path:
     """Return the cgroup directory of this user's systemd instance, which may not exist."""
     uid = host_ids().uid
     return MOUNT / f"user.slice/user-{uid}.slice/user@{uid}.service"
+
+
+def scope_prefix(data_dir: Path) -> Path:
+    """Return the cgroup directory of a cluster's scope, without its ending `-PID.scope`."""
+    digest = hashlib.sha256(os.fsencode(data_dir)).hexdigest()[:10]
+    return user_manager() / SLICE / f"pybernetes-{digest}"
+
+
+def scopes_of(data_dir: Path) -> list[Path]:
+    """Return the cgroup directories of a cluster's scopes, of which one at most has processes."""
+    prefix = scope_prefix(data_dir)
+    return list(prefix.parent.glob(f"{prefix.name}-*.scope"))
 
 
 def user_bus() -> Path:

@@ -46,14 +46,14 @@ async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
     """Return the runtime that `auto` would pick for a new cluster of this user; read-only."""
-    if not _may_have_engine():
+    if not may_have_engine():
         return RuntimeChoice("process", NO_ENGINE.cause, fix=NO_ENGINE.fix)
     from .docker.detection import examine_engine  # Docker's client takes 100 ms to import
 
     return await examine_engine(timeout_s)
 
 
-def _may_have_engine() -> bool:
+def may_have_engine() -> bool:
     """Return whether the environment or a file suggests an engine, so that a query is
     worthwhile.
     """

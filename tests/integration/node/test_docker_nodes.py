@@ -232,4 +232,4 @@ async def test_docker_network_gateway_mode_is_set_once_the_network_is_unused(nod
                     tasks.create_task(ensure_network(engine, config, 28))
             assert await has_mode()
         finally:
-            await remove_network(engine, config)
+            await remove_network(engine, config.bridge)

@@ -21,7 +21,7 @@ from pybernetes.uninterrupted import finish, in_thread
 from ...config import Config
 from ...core.pods.observed import Sandbox
 from ...core.pods.sysctls import normalize
-from .. import localhost
+from .. import engine_mark, localhost
 from ..container_process import network_namespace
 from ..process import network as bridges
 from ..protocol import SandboxConfig, StartError
@@ -68,6 +68,8 @@ class CriSandboxes:
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
             node_address = bridges.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node_address)
+            engine = engine_mark.Engine(engine_mark.CRI, self._config.cri_socket)
+            await in_thread(engine_mark.write, self._config.bridge, engine)
 
     async def _wait_for_network(self) -> None:
         for _ in range(NETWORK_POLLS):
@@ -130,9 +132,7 @@ class CriSandboxes:
                 container.pod_sandbox_id for container in await self._client.containers(pod.uid)
             }
             for sandbox_id in {sandbox.id for sandbox in dead_sandboxes} - ids_with_containers:
-                await self._remove_with_retries(
-                    pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
-                )
+                await remove_with_retries(self._client, sandbox_id)
         self._files.save(pod)
         address = bridges.with_prefix_of(pod.ip, self._config.cluster_cidr)
         if self.uses_bridge:
@@ -186,18 +186,20 @@ class CriSandboxes:
         """Stop and remove a pod's sandboxes."""
         await self.stop(uid)
         for sandbox in await self._client.sandboxes(uid):
-            await self._remove_with_retries(pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox.id))
+            await remove_with_retries(self._client, sandbox.id)
 
-    async def _remove_with_retries(self, request: pb.RemovePodSandboxRequest) -> None:
-        """Remove a sandbox, retrying while one of its containers is still starting."""
-        for retries_left in reversed(range(REMOVE_ATTEMPTS)):
-            try:
-                await self._client.stub.RemovePodSandbox(request, timeout=CALL_TIMEOUT_S)
-                return
-            except RpcError:
-                if not retries_left:
-                    raise
-            await asyncio.sleep(REMOVE_RETRY_S)
+
+async def remove_with_retries(client: CriClient, sandbox_id: str) -> None:
+    """Remove a sandbox, retrying while one of its containers is still starting."""
+    request = pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
+    for retries_left in reversed(range(REMOVE_ATTEMPTS)):
+        try:
+            await client.stub.RemovePodSandbox(request, timeout=CALL_TIMEOUT_S)
+            return
+        except RpcError:
+            if not retries_left:
+                raise
+        await asyncio.sleep(REMOVE_RETRY_S)
 
 
 def _is_local(ip: str) -> bool:

@@ -51,11 +51,14 @@ class DockerContainers:
             return str(container.id)
 
     async def remove(self, name: str) -> None:
-        """Force-remove a container by ID or name, if it exists, with its anonymous volumes
-        (`v`).
-        """
-        try:
-            await self._docker.containers.container(name).delete(force=True, v=True)
-        except DockerError as error:
-            if error.status not in (NOT_FOUND, CONFLICT):  # already removed, or being removed
-                raise
+        """Force-remove a container by ID or name, if it exists."""
+        await remove_container(self._docker, name)
+
+
+async def remove_container(docker: Docker, name: str) -> None:
+    """Force-remove a container by ID or name, if it exists, with its anonymous volumes (`v`)."""
+    try:
+        await docker.containers.container(name).delete(force=True, v=True)
+    except DockerError as error:
+        if error.status not in (NOT_FOUND, CONFLICT):  # already removed, or being removed
+            raise

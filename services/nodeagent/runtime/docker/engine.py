@@ -58,11 +58,14 @@ def _parse_version(text: str) -> tuple[int, ...]:
     return tuple(map(int, text.split(".")))
 
 
-def connect() -> Docker:
-    """Return a client of the engine. Raises UnusableEngine if there is nothing to connect to."""
+def connect(address: str = "") -> Docker:
+    """Return a client of the engine at `address`, by default of the user's.
+
+    Raises UnusableEngine if there is nothing to connect to.
+    """
     try:
         # DOCKER_HOST overrides a Docker context, as in the CLI
-        docker = Docker(os.environ.get("DOCKER_HOST"))
+        docker = Docker(address or os.environ.get("DOCKER_HOST"))
     except (AssertionError, PermissionError) as error:  # aiodocker found no socket
         raise UnusableEngine(NO_ENGINE) from error
     except (DockerError, ImportError, OSError, ValueError) as error:  # ssh:// needs a package
@@ -148,13 +151,13 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
         raise OSError(text) from error
 
 
-async def remove_network(docker: Docker, config: Config) -> None:
+async def remove_network(docker: Docker, bridge: str) -> None:
     """Remove the cluster's network, unless pods of other nodes run in it."""
     # The label CLUSTER marks this cluster's containers with the name of its bridge.
-    if any(entry["State"] == "running" for entry in await find(docker, {CLUSTER: config.bridge})):
+    if any(entry["State"] == "running" for entry in await find(docker, {CLUSTER: bridge})):
         return
     with suppress(DockerError):  # already removed
-        await (await docker.networks.get(config.bridge)).delete()
+        await (await docker.networks.get(bridge)).delete()
 
 
 async def _find_network(docker: Docker, name: str) -> Mapping[str, Any] | None:

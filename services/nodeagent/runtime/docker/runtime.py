@@ -32,6 +32,7 @@ from ...core.pods.observed import Handler, Image, Limits, Observed, Sandbox
 from ...core.resources.storage import DiskUsage, Storage
 from ...host import log_links
 from ...host.disks import files_usage
+from .. import engine_mark
 from ..container_process import with_verified_pid
 from ..detect import START_TIMEOUT_S, detect_runtime
 from ..process import network
@@ -58,6 +59,7 @@ from .engine import (
     CONFLICT,
     NOT_FOUND,
     DockerError,
+    address_of,
     api_version,
     connect,
     ensure_network,
@@ -148,6 +150,8 @@ class DockerRuntime(ContainerRuntime):
             self._node_config.node_ip, self._node_config.cluster_cidr
         )
         await in_thread(network.ensure_bridge, self._node_config.bridge, node_address)
+        engine = engine_mark.Engine(engine_mark.DOCKER, address_of(self._docker))
+        await in_thread(engine_mark.write, self._node_config.bridge, engine)
         await self._images.ensure_pause()
 
     async def run_events(self) -> None:
@@ -401,6 +405,6 @@ async def cleanup(config: Config, end_pods: EndPods = remove_pods) -> None:
     async with runtime._docker as docker:
         await end_pods(runtime)
         if not config.keep_address:  # with that flag, other nodes' pods still need the network
-            await remove_network(docker, config)
+            await remove_network(docker, config.bridge)
     with suppress(OSError):  # the directory is not empty if the pods were only stopped
         (config.data_dir / "docker").rmdir()

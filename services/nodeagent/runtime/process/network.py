@@ -13,9 +13,7 @@ calls it in a thread.
 
 import errno
 import hashlib
-import os
 import shutil
-import socket
 import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
@@ -23,7 +21,8 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import NamedTuple
 
-from pybernetes.linux import mounting, namespaces, netlink
+from pybernetes.linux import mounting, namespaces
+from pybernetes.linux.links import all_links
 from pybernetes.linux.netlink import RT_SCOPE_HOST, Netlink
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 from pybernetes.uninterrupted import in_own_thread
@@ -128,14 +127,18 @@ def remove_bridge(name: str, node_address: IPv4Interface) -> None:
 def remove_bridge_and_ports(name: str) -> None:
     """Remove a bridge whatever addresses it has, with the links of its pods and nodes."""
     with Netlink() as links:
-        index = links.index(name)
-        if index is None:
-            return
-        for port in _ports_of(links, index):
-            if port.startswith(INTERFACE_PREFIX):  # otherwise, the user has attached it
-                _remove_link(links, port)
+        for port in ports_of(name):
+            _remove_link(links, port)
         _remove_forwarding(name)
         _remove_link(links, name)
+
+
+def ports_of(bridge: str) -> list[str]:
+    """Return the links of pods and nodes on a bridge, but none that the user has attached."""
+    with Netlink() as links:
+        index = links.index(bridge)
+        ports = (link.name for link in all_links(links) if link.bridge_index == index)
+        return [name for name in ports if name.startswith(INTERFACE_PREFIX)]
 
 
 def create_namespace(attachment: Attachment) -> None:
@@ -310,16 +313,6 @@ def _index_of(links: Netlink, name: str) -> int:
     if index is None:
         raise OSError(errno.ENODEV, f"interface {name} is gone")
     return index
-
-
-def _ports_of(links: Netlink, bridge_index: int) -> list[str]:
-    """Return the names of the links on a bridge."""
-    names = []
-    for message in links.dump(netlink.RTM_GETLINK, socket.AF_BRIDGE):
-        attributes = netlink.attributes_in(message[netlink.IFINFOMSG.size :])
-        if netlink.number_in(attributes, netlink.IFLA_MASTER) == bridge_index:
-            names.append(os.fsdecode(attributes[netlink.IFLA_IFNAME].rstrip(b"\0")))
-    return names
 
 
 def _remove_link(links: Netlink, name: str) -> None:

@@ -1,0 +1,112 @@
+"""Which processes belong to a cluster, and that only those are killed."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster import remains, titles
+from pybernetes.cluster.remains.marks import SHIM, title_of
+from pybernetes.cluster.run_dir import SUPERVISE
+from pybernetes.cluster.titles import Title
+from pybernetes.linux import pids, process_table
+from tests.support.waiting import until
+
+PATHS = ["/data", '/a b" --c', "/ä/\\", "/line\nbreak", os.fsdecode(b"/\xff")]
+SHIM_COMMAND = ["python", "-I", "-S", "/lib/engine/shim/main.py", "run"]
+TITLED = """
+import subprocess, sys
+from pybernetes.linux.process_title import set_process_title
+set_process_title("titled", sys.argv[1])
+print(subprocess.Popen(["cat"], start_new_session=True).pid, flush=True)
+sys.stdin.read()
+"""
+TIED = """
+import subprocess, sys
+from pybernetes.engine.shim.leftovers import tie_to_descriptors
+group = subprocess.Popen(["sh", "-c", "read _; sleep 900 & echo $!; wait"], process_group=0)
+tie_to_descriptors(group.pid)
+print(flush=True)
+group.wait()
+"""
+
+
+@pytest.fixture
+def start() -> Iterator:
+    """A function that runs a script, whose processes end with their standard input."""
+    with ExitStack() as stack:
+
+        def start(script: str, *arguments: str) -> subprocess.Popen[bytes]:
+            command = [sys.executable, "-c", script, *arguments]
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            return stack.enter_context(process)
+
+        yield start
+
+
+@pytest.mark.parametrize("path", [Path(text) for text in PATHS], ids=ascii)
+def test_a_title_gives_the_path_back_and_never_a_part_of_it(path):
+    title = titles.of("pybernetes-proxy", path, ["--flag=x"])
+    assert titles.parse(title) == Title("pybernetes-proxy", path, "--flag=x")
+    cut_off = (titles.parse(title[:length]) for length in range(len(title)))
+    assert {parsed.data_dir for parsed in cut_off if parsed} == {path}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ([f"{SUPERVISE}/a b"], Title("pybernetes", Path("/a b"))),
+        ([*SHIM_COMMAND, "/a/nodes/node-2/pods/x/y"], Title(SHIM, Path("/a"))),
+        ([*SHIM_COMMAND, "/a/clusters/b/nodes/node-2/pods"], Title(SHIM, Path("/a/clusters/b"))),
+        ([*SHIM_COMMAND, "/a/images/build"], None),
+        (["pybernetes", "supervise", "--data-dir", "/a"], None),
+        (["grep", f"{SUPERVISE}/a"], None),
+        (["tail", "-f", "/a/nodes/node-1/pods/x"], None),
+        ([], None),
+    ],
+)
+def test_only_our_command_lines_have_a_mark(arguments, expected):
+    assert title_of(arguments) == expected
+
+
+@pytest.mark.core
+def test_a_service_is_killed_with_its_descendants_and_no_neighbour(start, tmp_path):
+    data_dir = tmp_path / os.fsdecode(b"gone \xff")
+    service = start(TITLED, titles.of("pybernetes-nodeagent", data_dir))
+    supervisor = start(TITLED, f"{SUPERVISE}{data_dir}")
+    neighbour = start(TITLED, titles.of("pybernetes-nodeagent", data_dir / "clusters/inner"))
+    descendant, inherited, _ = (
+        int(process.stdout.readline()) for process in (service, supervisor, neighbour)
+    )
+    service.send_signal(signal.SIGSTOP)
+    assert remains.service_pids(data_dir) == {service.pid, supervisor.pid}
+    assert f"process {descendant} (cat)" in remains.find(data_dir)
+
+    remains.remove(data_dir, keeps_containers=True)
+
+    all_pids = (service.pid, supervisor.pid, descendant, inherited, neighbour.pid)
+    assert [pid for pid in all_pids if pids.start_time(pid)] == [inherited, neighbour.pid]
+    assert remains.exist(data_dir) is False
+
+
+def test_a_later_process_with_the_same_pid_gets_no_signal(start):
+    process = start("input()")
+    earlier = process_table.entries([process.pid])[process.pid]._replace(started="1")
+    with pytest.raises(ProcessLookupError):
+        process_table.send_signal(process.pid, earlier, signal.SIGKILL)
+    process.communicate(b"\n")
+    assert process.returncode == 0
+
+
+def test_a_process_group_ends_with_its_killed_shim(start):
+    shim = start(TIED)
+    shim.stdout.readline()
+    os.write(shim.stdin.fileno(), b"\n")
+    background = int(shim.stdout.readline())
+    shim.kill()
+    until(lambda: pids.start_time(background), None)
