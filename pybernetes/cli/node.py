@@ -2,9 +2,8 @@
 
 import argparse
 
-from pybernetes.cluster import hints
+from pybernetes.cluster import fault_record, hints
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import format_names
 
 from .arguments import Commands, Run, running_cluster
@@ -88,7 +87,7 @@ def _heal(arguments: argparse.Namespace) -> int:
 
 
 def _print_faults(spec: ClusterSpec) -> None:
-    faults = fault_directory.read(spec.faults)
+    faults = fault_record.read(spec)
     for fault in faults.faults:
         print(f"{fault.describe()}.")
     if faults:

@@ -12,10 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
-from pybernetes.cluster import forks, run_dir
+from pybernetes.cluster import fault_record, forks, run_dir
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import Kind
 from pybernetes.linux.files import allocate
 
@@ -57,7 +56,7 @@ def agents_of(spec: ClusterSpec, nodes: Collection[str]) -> set[str]:
 
 def check_node_is_up(spec: ClusterSpec, name: str) -> None:
     """Raise Paused if a process is the agent of a stopped or paused node."""
-    for fault in fault_directory.read(spec.faults).faults:
+    for fault in fault_record.read(spec).faults:
         if fault.kind is not Kind.ISOLATE and name in agents_of(spec, fault.nodes):
             raise Paused(fault.describe())
 

@@ -8,11 +8,11 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from pybernetes.cluster import control, launch, run_dir
+from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import code_version, fault_directory
+from pybernetes.component import code_version
 from pybernetes.component.clock import SystemClock
 from pybernetes.contracts.ingress_ports import URLS_FILE
 from pybernetes.contracts.node_faults import Kind, NodeFaults
@@ -100,8 +100,8 @@ def describe_staleness(row: Mapping[str, Any]) -> str:
 def describe_faults(spec: ClusterSpec) -> list[str]:
     """Return a line for each active node fault, with the command that ends it."""
     try:
-        faults = fault_directory.read(spec.faults)
-    except (OSError, ValueError) as error:
+        faults = fault_record.read(spec)
+    except (OSError, ClusterError) as error:
         return [f"Cannot read the node faults: {error}"]
     return [
         f"Fault: {fault.describe()} since {fault.since}. To end it: {fault.heal_command}"
@@ -115,8 +115,8 @@ def with_faults(spec: ClusterSpec, status: Status) -> Status:
     To the supervisor, the waiting agent of a stopped node is ready.
     """
     try:
-        faults = fault_directory.read(spec.faults)
-    except (OSError, ValueError):  # `describe_faults` reports that
+        faults = fault_record.read(spec)
+    except (OSError, ClusterError):  # `describe_faults` reports that
         faults = NodeFaults()
     states = {}
     for number in spec.node_numbers:

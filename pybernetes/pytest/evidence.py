@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from pybernetes.cluster import hints
+from pybernetes.cluster import fault_record, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import fault_directory
+from pybernetes.contracts.node_faults import NodeFaults
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import status
@@ -92,7 +92,7 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
         "objects.yaml": yaml.safe_dump_all(objects, sort_keys=False),
     }
     spec = namespace.cluster.spec
-    faults = fault_directory.read(spec.faults if spec else None)
+    faults = NodeFaults() if spec is None else fault_record.read(spec)
     for node, pod, container in _containers(objects):
         if faults.is_down(node):  # the request would wait for its timeout
             files[f"{pod}.{container}.log"] = f"Not read, because {node} is down.\n"

@@ -12,8 +12,8 @@ from typing import Any, Final, Protocol, Self
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import fault_record
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, Fault, Kind
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
@@ -98,7 +98,7 @@ class Nodes:
     ) -> "NodeFault":
         __tracebackhide__ = True
         spec = self._spec()
-        before = fault_directory.read(spec.faults).faults
+        before = fault_record.read(spec).faults
         try:
             chosen = node_faults.inject(
                 spec, kind, _node_names("name", names), selector_of(selector), peers
@@ -106,7 +106,7 @@ class Nodes:
         except ClusterError as error:
             raise error.with_traceback(None) from None  # hide internal frames from the test
         finally:  # an interrupted call may have recorded its fault
-            after = fault_directory.read(spec.faults).faults
+            after = fault_record.read(spec).faults
             new = [fault for fault in after if fault.kind is kind and fault not in before]
             self._caused += new
             self._unclaimed += new
@@ -122,7 +122,7 @@ class Nodes:
         """For the plugin: return a line for each fault that a running test has ended already."""
         if not self._caused or self._cluster.is_closed:
             return []
-        active_ids = {fault.id for fault in fault_directory.read(self._spec().faults).faults}
+        active_ids = {fault.id for fault in fault_record.read(self._spec()).faults}
         return [
             f"Fault, healed before this report: {fault.describe()} at {fault.since}."
             for fault in self._caused
@@ -141,7 +141,7 @@ class Nodes:
             return
         self._end(faults)
         if waits:
-            remaining = fault_directory.read(self._spec().faults)
+            remaining = fault_record.read(self._spec())
             names = {name for fault in faults for name in fault.nodes}
             connected = {name for name in names if not remaining.is_cut(name, CONTROL_PLANE)}
             self._cluster.run(self._recover(connected))

@@ -12,9 +12,8 @@ from dataclasses import field
 from datetime import timedelta
 from pathlib import Path
 
-from pybernetes.cluster import plan, platforms
+from pybernetes.cluster import fault_record, plan, platforms
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
-from pybernetes.component import fault_directory
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.operations.backup import archive, copying, destinations, etcd, saving, stores
@@ -59,7 +58,7 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
     """
     if marked_nodes(spec.added_nodes_dir):
         raise ClusterError("snapshot: cannot hold the nodes that the autoscaler has added")
-    if faults := fault_directory.read(spec.faults).faults:
+    if faults := fault_record.read(spec).faults:
         raise ClusterError(f"snapshot: cannot hold a node fault: {faults[0].describe()}; heal it")
     if file is None:
         async with etcd.connect(stores.servers(spec)) as store:

@@ -21,10 +21,9 @@ import orjson
 from pybernetes import uninterrupted
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import control, launch, run_dir
+from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import format_names
 from pybernetes.machinery.errors import ApiError
 from pybernetes.tasks import TaskGroup
@@ -209,7 +208,7 @@ class Injector:
                 await uninterrupted.finish(self._heal(fault.nodes))
 
     def _faulty_sides(self) -> set[str]:
-        return fault_directory.read(self._spec.faults).sides()
+        return fault_record.read(self._spec).sides()
 
     async def _heal(self, names: Sequence[str]) -> None:
         """Retry while process faults are in the way. Raises ClusterError."""

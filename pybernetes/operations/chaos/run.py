@@ -12,9 +12,9 @@ import aiohttp
 from pybernetes.api.core_v1 import Namespace, Node
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import hints, launch, node_timeouts, run_dir
+from pybernetes.cluster import fault_record, hints, launch, node_timeouts, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import crashes, fault_directory
+from pybernetes.component import crashes
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup, leaves
@@ -109,7 +109,7 @@ async def _find_victims(spec: ClusterSpec, options: Options, client: ObjectsClie
     all_nodes = (await client.list(Node)).items
     candidates = nodes.candidates(
         all_nodes if options.nodes else nodes.able_to_fail(spec, all_nodes, options.faults),
-        fault_directory.read(spec.faults),
+        fault_record.read(spec),
         named=options.nodes,
         at_once=options.nodes_at_once,
     )
@@ -134,7 +134,7 @@ def _plan(spec: ClusterSpec, options: Options, victims: Victims) -> list[Fault]:
 
 def _repetition(spec: ClusterSpec, options: Options, victims: Victims) -> str:
     """Return the command that repeats the run."""
-    if victims.nodes and fault_directory.read(spec.faults):  # these nodes may be healed by then
+    if victims.nodes and fault_record.read(spec):  # these nodes may be healed by then
         options = replace(options, nodes=victims.nodes)
     return f"{hints.for_cluster('pybernetes chaos', spec.data_dir)} {format_flags(options)}"
 
