@@ -9,6 +9,7 @@ from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, Kind, NodeFaults
 
 from . import run_dir
+from .local_nodes import local_nodes
 from .spec import ClusterError, ClusterSpec
 
 
@@ -49,11 +50,8 @@ def delete(spec: ClusterSpec) -> None:
 def cut_off_agents(spec: ClusterSpec) -> set[str]:
     """Return the process names of the agents that cannot reach the API. Raises ClusterError."""
     faults = read(spec)
-    return {
-        f"node-{number}"
-        for number in spec.node_numbers
-        if faults.is_cut(spec.node_name(number), CONTROL_PLANE)
-    }
+    nodes = local_nodes(spec).values()
+    return {node.process for node in nodes if faults.is_cut(node.name, CONTROL_PLANE)}
 
 
 def has_paused_node(spec: ClusterSpec) -> bool:
@@ -73,7 +71,5 @@ def is_paused_on_purpose(spec: ClusterSpec, process: str) -> bool:
         faults = read(spec)
     except (ClusterError, OSError):  # the agent's successor will report that
         return False
-    for number in spec.node_numbers:
-        if process == f"node-{number}":
-            return faults.has(Kind.PAUSE, spec.node_name(number))
-    return False
+    nodes = local_nodes(spec).values()
+    return any(node.process == process and faults.has(Kind.PAUSE, node.name) for node in nodes)

@@ -18,6 +18,7 @@ from pybernetes.linux.files import socket_address
 from pybernetes.linux.pids import thread_states
 
 from . import fault_record, launch, plan, run_dir
+from .local_nodes import local_nodes
 from .spec import ClusterError, ClusterSpec
 
 RESPONSE_TIMEOUT_S = 60.0
@@ -37,11 +38,11 @@ class Enforcer(NamedTuple):
 
 def agents(spec: ClusterSpec, nodes: Collection[str] | None = None) -> list[Enforcer]:
     """Return the agents of these nodes, or of all. A node that was removed has none."""
-    enforcers = []
-    for number in spec.node_numbers:
-        node = spec.node_name(number)
-        if nodes is None or node in nodes:
-            enforcers.append(Enforcer(fault_directory.agent_name(node), f"node-{number}", node))
+    enforcers = [
+        Enforcer(fault_directory.agent_name(node.name), node.process, node.name)
+        for node in local_nodes(spec).values()
+        if nodes is None or node.name in nodes
+    ]
     if spec.has_simulated and (nodes is None or len(enforcers) < len(nodes)):
         enforcers.append(Enforcer(fault_directory.SIMULATED, plan.SIMULATED))
     return enforcers

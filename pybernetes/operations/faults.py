@@ -7,12 +7,13 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
 from pybernetes.cluster import fault_record, forks, run_dir
+from pybernetes.cluster.local_nodes import agents_of
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Kind
@@ -47,11 +48,6 @@ def check_target(spec: ClusterSpec, name: str) -> None:
     if name not in targets(spec):
         names = ", ".join(f'"{target}"' for target in targets(spec))
         raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {names}')
-
-
-def agents_of(spec: ClusterSpec, nodes: Collection[str]) -> set[str]:
-    """Return the process names of these Nodes' agents. Simulated nodes have none of their own."""
-    return {f"node-{number}" for number in spec.node_numbers if spec.node_name(number) in nodes}
 
 
 def check_node_is_up(spec: ClusterSpec, name: str) -> None:

@@ -18,6 +18,7 @@ from ipaddress import IPv4Network
 
 from pybernetes.cluster import fault_record, fault_requests, rootless, run_dir
 from pybernetes.cluster.fault_requests import Enforcer
+from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import (
@@ -30,7 +31,7 @@ from pybernetes.contracts.node_faults import (
 )
 from pybernetes.linux.rootless_network import relocate_subnet
 
-from .node_selection import local_nodes, select
+from .node_selection import select
 
 CONTROL_PLANE_PEER = "control-plane"
 """How users name the control plane among the peers of `isolate`."""
@@ -211,8 +212,8 @@ def _networks_of(spec: ClusterSpec, nodes: Collection[str]) -> dict[str, tuple[s
         return {}
     pod_range = IPv4Network(rootless.pod_cidr(spec))
     networks = {}
-    for node, number in local_nodes(spec).items():
-        if node in nodes:
-            own_cidr = spec.node_cidr(number)
-            networks[node] = tuple(sorted({own_cidr, relocate_subnet(own_cidr, pod_range)}))
+    for node in local_nodes(spec).values():
+        if node.name in nodes:
+            own_cidr = spec.node_cidr(node.number)
+            networks[node.name] = tuple(sorted({own_cidr, relocate_subnet(own_cidr, pod_range)}))
     return networks

@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 import orjson
 
+from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.trust import client_context
 from pybernetes.contracts.node_faults import format_names
@@ -14,11 +15,6 @@ from pybernetes.rules.node_labels import SIMULATED
 
 API_TIMEOUT_S = 10.0
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-
-
-def local_nodes(spec: ClusterSpec) -> dict[str, int]:
-    """Return the number of each node whose agent runs on this machine, by name."""
-    return {spec.node_name(number): number for number in spec.node_numbers}
 
 
 def select(spec: ClusterSpec, names: Sequence[str], selector: str = "") -> list[str]:

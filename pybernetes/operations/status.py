@@ -10,6 +10,7 @@ from typing import Any
 
 from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
+from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import code_version
@@ -119,9 +120,9 @@ def with_faults(spec: ClusterSpec, status: Status) -> Status:
     except (OSError, ClusterError):  # `describe_faults` reports that
         faults = NodeFaults()
     states = {}
-    for number in spec.node_numbers:
-        if node_faults := faults.of(spec.node_name(number)):
-            states[f"node-{number}"] = _STATE_BY_FAULT[node_faults[-1].kind]
+    for node in local_nodes(spec).values():
+        if node_faults := faults.of(node.name):
+            states[node.process] = _STATE_BY_FAULT[node_faults[-1].kind]
     rows = [row | {"state": states.get(row["name"], row["state"])} for row in status["processes"]]
     entries = json.loads(format_record(faults))["faults"]
     return status | {"processes": rows, "faults": entries}

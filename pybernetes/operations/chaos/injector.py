@@ -23,6 +23,7 @@ from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
+from pybernetes.cluster.local_nodes import agents_of
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import format_names
 from pybernetes.machinery.errors import ApiError
@@ -195,7 +196,7 @@ class Injector:
         if taken := self._faulty_sides().intersection(fault.nodes):
             raise Skipped(f"another fault involves {format_names(taken)}")
         try:
-            for agent in faults.agents_of(self._spec, fault.nodes):
+            for agent in agents_of(self._spec, fault.nodes):
                 faults.check_not_paused(self._spec, agent)
         except Paused as error:
             raise Skipped(str(error)) from error
@@ -277,7 +278,7 @@ class Injector:
 
         Nodes that have a fault do not count.
         """
-        excused = faults.agents_of(self._spec, self._faulty_sides())
+        excused = agents_of(self._spec, self._faulty_sides())
         if target in excused:
             return True
         for process in status["processes"]:
@@ -287,7 +288,7 @@ class Injector:
         return all(entry.split()[0] in excused for entry in control.unready(self._spec, status))
 
     def _are_agents_ready(self, fault: Fault, status: Status) -> bool:
-        agents = faults.agents_of(self._spec, fault.nodes)
+        agents = agents_of(self._spec, fault.nodes)
         processes = (process for process in status["processes"] if process["name"] in agents)
         return all(process["state"] == "ready" for process in processes)
 

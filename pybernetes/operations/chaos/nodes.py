@@ -4,13 +4,13 @@ from collections.abc import Iterable, Sequence
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.rules.node_labels import SIMULATED
 
 from .. import node_faults
-from ..node_selection import local_nodes
 from .schedule import ISOLATE, ISOLATE_FROM, PAUSE, STOP, Fault
 
 _KINDS = {STOP: Kind.STOP, PAUSE: Kind.PAUSE, ISOLATE: Kind.ISOLATE, ISOLATE_FROM: Kind.ISOLATE}
