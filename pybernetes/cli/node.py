@@ -4,7 +4,7 @@ import argparse
 
 from pybernetes.cluster import fault_record, hints
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.contracts.node_faults import format_names
+from pybernetes.primitives.phrases import format_names
 
 from .arguments import Commands, Run, running_cluster
 from .parser import Parser

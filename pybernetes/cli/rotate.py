@@ -8,6 +8,7 @@ from pybernetes.cluster import hints
 from pybernetes.cluster.pki import phases, renewal, rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
+from pybernetes.primitives.phrases import format_names
 
 from .arguments import Commands, data_dir, running_control_plane, seconds
 
@@ -75,9 +76,8 @@ def _start(arguments: argparse.Namespace) -> int:
             ]
             secrets_clause = ""
             if secret_names:
-                secrets_clause = (
-                    f", or were copied from the Secrets {dependents.format_names(secret_names)}"
-                )
+                names = format_names(secret_names, dependents.NAMES_MAX)
+                secrets_clause = f", or were copied from the Secrets {names}"
             print(f"- Replace tokens that came from `kubectl create token`{secrets_clause}.")
         # `for_cluster` adds the flag that selects this cluster to the quoted command.
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))

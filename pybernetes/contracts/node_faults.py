@@ -14,14 +14,13 @@ from enum import StrEnum
 from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.phrases import NAMES_SHOWN_MAX, format_names
 
 # The two sides that are not nodes. No node can have a space in its name.
 CONTROL_PLANE: Final = "the control plane"
 """The API server and cluster DNS."""
 OUTSIDE: Final = "the outside"
 """The host's programs, the Ingress controller, and everything beyond the cluster."""
-
-NAMES_SHOWN_MAX: Final = 5
 
 
 class Kind(StrEnum):
@@ -159,15 +158,6 @@ def _without(
         if smaller.nodes and not has_lost_its_peers:
             remaining.append(smaller)
     return tuple(remaining)
-
-
-def format_names(names: Collection[str]) -> str:
-    """Return one or more names as a phrase: "a, b and c", or "a, b, c, d, e and 995 more"."""
-    words = sorted(names, key=lambda name: (len(name), name))[:NAMES_SHOWN_MAX]
-    if len(names) > NAMES_SHOWN_MAX:
-        words.append(f"{len(names) - NAMES_SHOWN_MAX:,} more")
-    *others, last = words
-    return f"{', '.join(others)} and {last}" if others else last
 
 
 def format(faults: NodeFaults) -> bytes:

@@ -21,15 +21,9 @@ from pybernetes.cluster.fault_requests import Enforcer
 from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import fault_directory
-from pybernetes.contracts.node_faults import (
-    CONTROL_PLANE,
-    OUTSIDE,
-    Fault,
-    Kind,
-    NodeFaults,
-    format_names,
-)
+from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
 from pybernetes.linux.rootless_network import relocate_subnet
+from pybernetes.primitives.phrases import format_names
 
 from .node_selection import select
 

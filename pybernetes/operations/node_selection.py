@@ -10,7 +10,7 @@ import orjson
 from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.trust import client_context
-from pybernetes.contracts.node_faults import format_names
+from pybernetes.primitives.phrases import format_names
 from pybernetes.rules.node_labels import SIMULATED
 
 API_TIMEOUT_S = 10.0

@@ -25,8 +25,8 @@ from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.local_nodes import agents_of
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.contracts.node_faults import format_names
 from pybernetes.machinery.errors import ApiError
+from pybernetes.primitives.phrases import format_names
 from pybernetes.tasks import TaskGroup
 
 from .. import faults, node_faults

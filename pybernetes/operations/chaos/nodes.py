@@ -6,8 +6,9 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
+from pybernetes.contracts.node_faults import Kind, NodeFaults
 from pybernetes.machinery.conditions import is_ready
+from pybernetes.primitives.phrases import format_names
 from pybernetes.rules.node_labels import SIMULATED
 
 from .. import node_faults

@@ -7,8 +7,8 @@ and its disk, in bursts. *Application faults* hit nodes and pods, one fault at a
 import random
 from collections.abc import Sequence
 
-from pybernetes.contracts.node_faults import format_names
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.primitives.phrases import format_names
 
 from ..faults import SUPERVISOR
 from ..node_faults import CONTROL_PLANE_PEER

@@ -20,6 +20,7 @@ from pybernetes.api.core_v1 import Node, Pod, Secret
 from pybernetes.cluster.pki.phases import CA, SIGN, TOKEN_KEY, State, blocks
 from pybernetes.contracts import local_volumes, node_agents
 from pybernetes.machinery import timestamps
+from pybernetes.primitives.phrases import format_names
 from pybernetes.rules import node_labels
 
 ROOT_CA: Final = "kube-root-ca.crt"
@@ -28,12 +29,6 @@ TOKEN_RELOAD: Final = timedelta(minutes=2)
 the file.
 """
 NAMES_MAX: Final = 10
-
-
-def format_names(object_names: Sequence[str]) -> str:
-    """Return a list of names that fits into a message."""
-    more = f" and {len(object_names) - NAMES_MAX} more" if len(object_names) > NAMES_MAX else ""
-    return ", ".join(sorted(object_names)[:NAMES_MAX]) + more
 
 
 def key_id(state: State) -> str:
@@ -88,7 +83,8 @@ def find(
         if stale := _joined_with_old_ca(state, set(own_nodes), nodes):
             yield (
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
-                f" CA: {format_names(stale)}. Join them again with a new `pybernetes token`."
+                f" CA: {format_names(stale, NAMES_MAX)}."
+                " Join them again with a new `pybernetes token`."
             )
         stale = [
             _namespaced_name(pod)
@@ -98,19 +94,23 @@ def find(
         if stale:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
-                f" {format_names(stale)}. Restart those that call the API."
+                f" {format_names(stale, NAMES_MAX)}. Restart those that call the API."
             )
     if TOKEN_KEY in state.keys:
         new_key_id = key_id(state)
         if stale := [node.metadata.name for node in with_old_tokens(nodes, new_key_id)]:
             yield (
-                f"Nodes that have not replaced their pods' tokens: {format_names(stale)}."
+                "Nodes that have not replaced their pods' tokens:"
+                f" {format_names(stale, NAMES_MAX)}."
                 " Start or upgrade their agents, or delete the Nodes."
             )
         if stale := [
             _namespaced_name(secret) for secret in secrets if has_old_token(secret, new_key_id)
         ]:
-            yield f"Immutable Secrets with an old token: {format_names(stale)}. Create them again."
+            yield (
+                f"Immutable Secrets with an old token: {format_names(stale, NAMES_MAX)}."
+                " Create them again."
+            )
         stale = [
             _namespaced_name(pod)
             for pod in pods
@@ -118,7 +118,8 @@ def find(
         ]
         if stale and now < signing_since + TOKEN_RELOAD:
             yield (
-                f"Pods that may not have read their new token yet: {format_names(stale)}."
+                f"Pods that may not have read their new token yet:"
+                f" {format_names(stale, NAMES_MAX)}."
                 f" Wait until {timestamps.format(signing_since + TOKEN_RELOAD)}."
             )
 

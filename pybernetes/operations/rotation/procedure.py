@@ -27,11 +27,12 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import node_agents
 from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.conditions import is_ready
+from pybernetes.primitives.phrases import format_names
 from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
 from . import dependents, keys
-from .dependents import format_names
+from .dependents import NAMES_MAX
 from .peers import Peers
 
 POLL_S: Final = 0.25
@@ -138,7 +139,7 @@ class Procedure:
         lagging_machines = await self._peers.behind(self._state)
         advice = "if one is down, start it, or remove it with `pybernetes remove`"
         return (
-            f"machines to install the keys: {format_names(lagging_machines)} ({advice})"
+            f"machines to install the keys: {format_names(lagging_machines, NAMES_MAX)} ({advice})"
             if lagging_machines
             else ""
         )
@@ -162,7 +163,8 @@ class Procedure:
         stale_namespaces = sorted(active_namespaces.intersection(outdated_namespaces))
         if not stale_namespaces:
             return ""
-        return f"the controller to update {dependents.ROOT_CA} in {format_names(stale_namespaces)}"
+        names = format_names(stale_namespaces, NAMES_MAX)
+        return f"the controller to update {dependents.ROOT_CA} in {names}"
 
     async def _reissue_tokens(self) -> None:
         if TOKEN_KEY in self._state.keys:
@@ -210,7 +212,7 @@ class Procedure:
         pending_nodes = sorted(managed_nodes.intersection(pending_nodes))
         if not pending_nodes:
             return ""
-        return f"nodes to replace their pods' tokens: {format_names(pending_nodes)}"
+        return f"nodes to replace their pods' tokens: {format_names(pending_nodes, NAMES_MAX)}"
 
     async def _remove_extension_trust(self) -> str:
         """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""

@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
-from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
+from pybernetes.contracts.node_faults import Kind, NodeFaults
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
+from pybernetes.primitives.phrases import format_names
 
 from .nodes import Nodes
 

@@ -6,9 +6,10 @@ from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.component import fault_directory
-from pybernetes.contracts.node_faults import Kind, NodeFaults, format_names
+from pybernetes.contracts.node_faults import Kind, NodeFaults
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
+from pybernetes.primitives.phrases import format_names
 
 from ..config import Config, has_host_bridge
 from ..core import nft

@@ -5,14 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pybernetes.contracts import node_faults
-from pybernetes.contracts.node_faults import (
-    CONTROL_PLANE,
-    OUTSIDE,
-    Fault,
-    Kind,
-    NodeFaults,
-    format_names,
-)
+from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
 
 NODES = ("a", "b", "c", "d")
 SIDES = (*NODES, CONTROL_PLANE, OUTSIDE)
@@ -110,8 +103,3 @@ def test_a_record_is_one_line_that_parses_to_the_same_faults(history):
 def test_a_damaged_record_is_a_value_error(record):
     with pytest.raises(ValueError, match=r"record|Expecting|decode"):
         node_faults.parse(record)
-
-
-def test_many_names_are_shortened_and_sorted_by_number():
-    names = [f"node-{number}" for number in range(1_200, 0, -1)]
-    assert format_names(names) == "node-1, node-2, node-3, node-4, node-5 and 1,195 more"
