@@ -12,7 +12,7 @@ Repeating an interrupted command completes it. All functions block, and raise Cl
 import os
 import signal
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network
 
@@ -54,13 +54,20 @@ def inject(
     nodes: Sequence[str] = (),
     selector: str = "",
     peers: Sequence[str] = (),
+    on_record: Callable[[Fault], None] = lambda _fault: None,
 ) -> list[str]:
-    """Cause a fault of any kind; return the names of its nodes once it holds."""
+    """Cause a fault of any kind; return the names of its nodes once it holds.
+
+    `on_record` gets the fault before it takes effect, so that the caller can `end` it even if this
+    call fails or is interrupted. It is not called if the nodes have this fault already.
+    """
     names = select(spec, nodes, selector)
     fault = _new_fault(spec, kind, names, peers)
     with fault_record.locked(spec):
         before = fault_record.read(spec)
         after = _with_fault_if_possible(spec, before, fault)
+        if after != before:
+            on_record(after.faults[-1])
         _change(spec, before, after, fault_requests.agents(spec, _nodes_in(fault)))
     return names
 
@@ -85,12 +92,15 @@ def heal(spec: ClusterSpec, nodes: Sequence[str] = (), selector: str = "") -> li
     return sorted(before.sides() & names)
 
 
-def end(spec: ClusterSpec, faults: Collection[Fault]) -> None:
-    """End some faults, unless they have ended already. Their nodes keep any other fault."""
+def end(spec: ClusterSpec, faults: Collection[Fault], *, is_retry: bool = False) -> None:
+    """End some faults, unless they have ended already. Their nodes keep any other fault.
+
+    With `is_retry`, the enforcers are told even if an earlier call has changed the record.
+    """
     with fault_record.locked(spec):
         before = fault_record.read(spec)
         after = before.ended({fault.id for fault in faults})
-        if after != before:
+        if after != before or is_retry:
             nodes = {node for fault in faults for node in _nodes_in(fault)}
             _change(spec, before, after, fault_requests.agents(spec, nodes))
 

@@ -98,16 +98,14 @@ class Nodes:
     ) -> "NodeFault":
         __tracebackhide__ = True
         spec = self._spec()
-        before = fault_record.read(spec).faults
+        new: list[Fault] = []
         try:
             chosen = node_faults.inject(
-                spec, kind, _node_names("name", names), selector_of(selector), peers
+                spec, kind, _node_names("name", names), selector_of(selector), peers, new.append
             )
         except ClusterError as error:
             raise error.with_traceback(None) from None  # hide internal frames from the test
         finally:  # an interrupted call may have recorded its fault
-            after = fault_record.read(spec).faults
-            new = [fault for fault in after if fault.kind is kind and fault not in before]
             self._caused += new
             self._unclaimed += new
         return NodeFault(chosen, partial(self._end, new))

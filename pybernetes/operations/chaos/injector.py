@@ -25,6 +25,7 @@ from pybernetes.cluster import control, fault_record, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.local_nodes import agents_of
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.contracts.node_faults import Fault as NodeFault
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.phrases import format_names
 from pybernetes.tasks import TaskGroup
@@ -192,7 +193,7 @@ class Injector:
 
     async def _hold_node_fault(self, fault: Fault) -> None:
         """Cause a node fault, and heal it after its duration. Raises Skipped, ClusterError."""
-        # Healing a node would end every fault that names it, and thaw its agent.
+        # A node with another fault would not recover, and ending ours would thaw a paused agent.
         if taken := self._faulty_sides().intersection(fault.nodes):
             raise Skipped(f"another fault involves {format_names(taken)}")
         try:
@@ -200,26 +201,31 @@ class Injector:
                 faults.check_not_paused(self._spec, agent)
         except Paused as error:
             raise Skipped(str(error)) from error
+        caused: list[NodeFault] = []
+        cause = partial(nodes.cause, self._spec, fault, caused.append)
         try:
-            await _begin(partial(uninterrupted.in_thread, nodes.cause, self._spec, fault))
+            await _begin(partial(uninterrupted.in_thread, cause))
             self.log_progress(fault.description)
             await asyncio.sleep(fault.duration_s)
         finally:
-            if self._faulty_sides().intersection(fault.nodes):  # even after a failed attempt
-                await uninterrupted.finish(self._heal(fault.nodes))
+            if caused:  # even after a failed attempt
+                await uninterrupted.finish(self._end(caused))
 
     def _faulty_sides(self) -> set[str]:
         return fault_record.read(self._spec).sides()
 
-    async def _heal(self, names: Sequence[str]) -> None:
+    async def _end(self, caused: Sequence[NodeFault]) -> None:
         """Retry while process faults are in the way. Raises ClusterError."""
         deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
+        is_retry = False
         while launch.exists(self._spec):  # `down` ends all faults
             try:
-                await asyncio.to_thread(node_faults.heal, self._spec, names)
+                await asyncio.to_thread(node_faults.end, self._spec, caused, is_retry=is_retry)
             except (ClusterError, OSError) as error:
+                is_retry = True
                 if time.monotonic() > deadline_s:
                     # An interrupted run would not report the exception.
+                    names = {name for fault in caused for name in fault.nodes}
                     self.log_progress(f"cannot heal {format_names(names)}: {error}")
                     raise
                 await self._replace_supervisor()

@@ -1,11 +1,12 @@
 """The node faults of a chaos run: which nodes they may hit, how they begin, and the recovery."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.local_nodes import local_nodes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.contracts.node_faults import Fault as NodeFault
 from pybernetes.contracts.node_faults import Kind, NodeFaults
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.primitives.phrases import format_names
@@ -66,9 +67,11 @@ def check(spec: ClusterSpec, faults: Iterable[Fault]) -> None:
         node_faults.check(spec, _KINDS[kind], nodes, peers)
 
 
-def cause(spec: ClusterSpec, fault: Fault) -> None:
-    """Return once a node fault holds. Raises ClusterError."""
-    node_faults.inject(spec, _KINDS[fault.kind], fault.nodes, peers=fault.peers)
+def cause(spec: ClusterSpec, fault: Fault, on_record: Callable[[NodeFault], None]) -> None:
+    """Return once a node fault holds; see `node_faults.inject`. Raises ClusterError."""
+    node_faults.inject(
+        spec, _KINDS[fault.kind], fault.nodes, peers=fault.peers, on_record=on_record
+    )
 
 
 class Recovery:
