@@ -99,7 +99,7 @@ log = get_logger("app")
 class _Routing(NamedTuple):
     """The parts that turn API objects into listening sockets and DNS records."""
 
-    compiler: Compiler
+    faults: Faults
     follower: Follower
     listeners: Listeners
     zone: Zone
@@ -131,7 +131,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     proxy = _create_shared_parts(config, client, tasks, network)
     if predecessor is not None:
         proxy.engine.share_listeners(True)
-    routing = _create_routing(proxy, progress, syncs, resources)
+    routing = _create_routing(proxy, rootless, syncs, resources)
     follower = routing.follower
     listeners = routing.listeners
     http_routes = routing.http_routes
@@ -143,7 +143,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
-    await resources.enter_async_context(_serving_faults(proxy, routing, rootless))
+    await resources.enter_async_context(_serving_faults(proxy, routing.faults))
     tasks.create_task(proxy.engine.run(), name="engine")
 
     metrics = ProxyMetrics(
@@ -202,9 +202,10 @@ def _create_shared_parts(
 
 
 def _create_routing(
-    proxy: Proxy, progress: Progress, syncs: Syncs, resources: AsyncExitStack
+    proxy: Proxy, rootless: RootlessNetwork | None, syncs: Syncs, resources: AsyncExitStack
 ) -> _Routing:
     config = proxy.config
+    progress = proxy.client.progress
     warnings = ServiceWarnings(proxy.events, proxy.informers.of(KubeService))
     networks = cluster_networks(config)
     port_rules = PortRules(networks.services) if has_host_bridge(config) else None
@@ -232,11 +233,12 @@ def _create_routing(
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
     # No Service may take the reserved addresses, such as those of DNS and the API server.
     compiler = Compiler(reserved_fronts(config), networks)
+    faults = _create_faults(proxy, listeners, compiler, http_routes, rootless)
     follower = Follower(
         proxy.informers,
         compiler,
         zone,
-        listeners,
+        faults.apply_routes,
         refused=warnings.report_refusal,
         data_dir=config.data_dir,
         progress=progress,
@@ -248,7 +250,7 @@ def _create_routing(
         nodes.refresh()  # before the saved table is served
         proxy.writers.start(nodes.run(listeners.move_to_node_networks), "node-networks")
     return _Routing(
-        compiler=compiler,
+        faults=faults,
         follower=follower,
         listeners=listeners,
         zone=zone,
@@ -276,10 +278,13 @@ def _create_dns_servers(
     return servers
 
 
-def _serving_faults(
-    proxy: Proxy, routing: _Routing, rootless: RootlessNetwork | None
-) -> AbstractAsyncContextManager[None]:
-    """Return the context in which the proxy enforces node faults."""
+def _create_faults(
+    proxy: Proxy,
+    listeners: Listeners,
+    compiler: Compiler,
+    http_routes: Trigger,
+    rootless: RootlessNetwork | None,
+) -> Faults:
     config = proxy.config
     outside_dns_fronts = []
     if rootless is not None and config.strict:
@@ -288,12 +293,16 @@ def _serving_faults(
     parts = Parts(
         config=config,
         engine=proxy.engine,
-        listeners=routing.listeners,
-        follower=routing.follower,
-        compiler=routing.compiler,
-        outside_servers=lambda: [*routing.http_routes.fronts(), *outside_dns_fronts],
+        listeners=listeners,
+        compiler=compiler,
+        outside_servers=lambda: [*http_routes.fronts(), *outside_dns_fronts],
     )
-    faults = Faults(parts)
+    return Faults(parts)
+
+
+def _serving_faults(proxy: Proxy, faults: Faults) -> AbstractAsyncContextManager[None]:
+    """Return the context in which the proxy enforces node faults."""
+    config = proxy.config
     proxy.writers.start(faults.run(), "faults")
     proxy.tasks.create_task(faults.follow_record(), name="faults-while-draining")
     return fault_enforcer.serving(config.node_faults, fault_directory.PROXY, faults, proxy.tasks)

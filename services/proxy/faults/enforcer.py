@@ -4,6 +4,7 @@ Two parts share the work, and `core/faults/cuts.py` tells both the side of an ad
 
 - An nftables table drops the packets of pods. It outlives the proxy.
 - The relay decides for the connections that it terminates, as the table sees only their two legs.
+  It asks `judge.py`.
 
 A leg that the table would drop although its connection is whole is *spared*: listed in the table.
 
@@ -14,9 +15,9 @@ import asyncio
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv4Network
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.contracts.node_faults import OUTSIDE, Kind, NodeFaults
 from pybernetes.logs import get_logger
@@ -24,14 +25,14 @@ from pybernetes.logs import get_logger
 from ..config import cluster_networks
 from ..core import nft
 from ..core.faults import ruleset
-from ..core.faults.cuts import ADDRESSES_MAX, NO_SIDE, Cuts, find_landmarks
+from ..core.faults.cuts import ADDRESSES_MAX, Cuts, Landmarks, find_landmarks
 from ..core.faults.ruleset import SparedLeg
 from ..core.faults.stale_routes import StaleRoutes
-from ..core.firewall import MUTED_PRIORITY
-from ..core.table import PROTOCOLS, Backend, Front, Route
+from ..core.table import PROTOCOLS, Front, Route
 from ..firewall.nftables import Nftables
 from ..relay.cuts import set_deaf
 from ..relay.sockets import is_local_address
+from .judge import CutsJudge
 from .parts import Parts
 
 REVIEW_S: Final = 1.0
@@ -42,8 +43,17 @@ ANY_POD_NUMBER: Final = 2
 log = get_logger("node-faults")
 
 
+class _LandmarkInputs(NamedTuple):
+    """Everything that can change the landmarks."""
+
+    faults: NodeFaults
+    routes_version: int
+    host_ip: str
+    outside_servers: tuple[Front, ...]
+
+
 class Enforcer:
-    """Keeps the table, the relay and the routes in line with the faults. The relay's `Judge`."""
+    """Keeps the table, the relay and the routes in line with the faults."""
 
     def __init__(self, parts: Parts, nftables: Nftables, table: str) -> None:
         self._parts = parts
@@ -54,8 +64,9 @@ class Enforcer:
         self._cuts: Cuts | None = None
         """What the table enforces; None if there is no table."""
         self._spared: set[SparedLeg] = set()
-        self._new_table_legs: set[SparedLeg] | None = None
-        """The spared legs for the next table, while the open connections are being reviewed."""
+        self._routes_version = 0
+        """Counts the updates of the routes and the nodes."""
+        self._last_landmarks: tuple[_LandmarkInputs, Landmarks] | None = None
         self._stale_routes = StaleRoutes()
         self._is_active = asyncio.Event()
         self._is_review_scheduled = False
@@ -82,7 +93,6 @@ class Enforcer:
         self._faults = faults
         if faults.networks:
             self._is_active.set()
-            self._parts.follower.apply_routes = self._serve_routes
             self._serve_routes({})
             if self._inherits_table():
                 self._judge_by(self._observe(faults))
@@ -91,7 +101,6 @@ class Enforcer:
         else:
             self._nftables.remove(self._table, nft.BRIDGE)
             self._serve_routes({})
-            self._parts.follower.apply_routes = self._parts.listeners.apply
             self._release_relay()
         self._parts.engine.forget_connections(rebooted_ips)
         log.info("enforced", faults="; ".join(fault.describe() for fault in faults.faults))
@@ -144,63 +153,19 @@ class Enforcer:
         is_starting = self._cuts is None and not self._parts.listeners.routes
         return is_starting and self._nftables.has_table(self._table, nft.BRIDGE)
 
-    # -- the relay's questions
-
-    def is_entry_cut(self, client_ip: str, front: Front) -> bool:
-        """Return whether a client's packets must not reach a frontend."""
-        cuts = self._cuts
-        assert cuts is not None
-        client_side = self._client_side(cuts, client_ip)
-        return cuts.is_cut(client_side, cuts.entry_side(client_side, front))
-
-    def is_path_cut(self, client_ip: str, front: Front, backend: Backend) -> bool:
-        """Return whether a fault cuts a client's connection to a backend of a frontend."""
-        cuts = self._cuts
-        assert cuts is not None
-        return cuts.is_path_cut(self._client_side(cuts, client_ip), front, backend)
-
-    def let_through(
-        self, leg: socket.socket, client_ip: str, front: Front, backend: Backend
-    ) -> None:
-        """Spare `leg` if the rules would drop its packets."""
-        cuts = self._cuts
-        assert cuts is not None
-        # Only a socket with a priority takes its client's IP; see `firewall/client_addresses.py`.
-        # Muting overwrites the priority, so that either source is possible.
-        priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
-        has_client_ip = priority not in (0, MUTED_PRIORITY)
-        source_ips = {client_ip} if has_client_ip else {client_ip, *cuts.landmarks.host_ips}
-        backend_side = cuts.side_of(Front(*backend, front.protocol))
-        cut_ips = [ip for ip in source_ips if cuts.is_cut(cuts.side_of_ip(ip), backend_side)]
-        if cut_ips:
-            try:
-                port = _bound_port(leg)
-                self._spare({SparedLeg(Front(ip, port, front.protocol), backend) for ip in cut_ips})
-            except OSError as error:
-                log.error("cannot let a connection pass a node fault", error=str(error))
-
-    def _client_side(self, cuts: Cuts, client_ip: str) -> str:
-        side = cuts.side_of_ip(client_ip)
-        nodes = self._parts.compiler.nodes
-        # The host uses a node's IP or a ClusterIP as the source when it connects to that address.
-        is_shared_ip = client_ip in nodes.addresses and client_ip not in nodes.own_networks
-        is_host = side == NO_SIDE or (is_shared_ip and self._is_host(client_ip))
-        return OUTSIDE if is_host else side
-
-    def _spare(self, legs: set[SparedLeg]) -> None:
-        if self._new_table_legs is not None:
-            self._new_table_legs |= legs
-        else:
-            self._spared |= legs
-            self._nftables.commit(ruleset.sparing(self._table, legs), nft.BRIDGE)
-
     # -- routes
 
-    def _serve_routes(self, changes: Mapping[Front, Route | None]) -> None:
-        """Serve the current routes, combined with the stale ones of the nodes that are cut off.
+    def apply_routes(self, changes: Mapping[Front, Route | None]) -> None:
+        """Serve an update of the routing table. An update of only the nodes has no changes."""
+        if self._is_active.is_set():
+            self._serve_routes(changes)
+        else:
+            self._routes_version += 1
+            self._parts.listeners.apply(changes)
 
-        This takes the place of `Listeners.apply` while there are faults.
-        """
+    def _serve_routes(self, changes: Mapping[Front, Route | None]) -> None:
+        """Serve the current routes, combined with the stale ones of the nodes that are cut off."""
+        self._routes_version += 1
         compiler = self._parts.compiler
         listeners = self._parts.listeners
         current = compiler.table.routes
@@ -258,14 +223,22 @@ class Enforcer:
         """Cut and heal the relay's sockets; return the legs that the table must spare."""
         is_new = cuts is not self._cuts
         self._cuts = cuts
-        self._network.judge = self
-        legs = self._new_table_legs = set()
-        self._parts.engine.review_cuts()
-        self._parts.listeners.review_cuts()
-        self._new_table_legs = None
+        new_judge = partial(CutsJudge, cuts, self._parts.compiler, self._is_host)
+        # A new connection's legs are spared at once. Those of open ones go into one new table.
+        self._network.judge = new_judge(spare=self._spare)
+        legs: set[SparedLeg] = set()
+        self._review_open_connections(new_judge(spare=legs.update))
         if is_new:
             self._review_listeners()
         return legs
+
+    def _review_open_connections(self, judge: CutsJudge | None) -> None:
+        self._parts.engine.review_cuts(judge)
+        self._parts.listeners.review_cuts(judge)
+
+    def _spare(self, legs: set[SparedLeg]) -> None:
+        self._spared |= legs
+        self._nftables.commit(ruleset.sparing(self._table, legs), nft.BRIDGE)
 
     def _write_table(self, cuts: Cuts, spared: set[SparedLeg]) -> None:
         self._nftables.commit(ruleset.creation(self._table, cuts, spared), nft.BRIDGE)
@@ -276,8 +249,7 @@ class Enforcer:
         self._cuts = None
         self._spared = set()
         self._network.judge = None
-        self._parts.engine.review_cuts()
-        self._parts.listeners.review_cuts()
+        self._review_open_connections(judge=None)
         self._review_listeners()
 
     def _review_listeners(self) -> None:
@@ -291,20 +263,34 @@ class Enforcer:
 
     def _observe(self, faults: NodeFaults) -> Cuts:
         """Return the cuts of some faults in today's cluster. Raises OSError."""
+        pods = cluster_networks(self._parts.config).pods
+        inputs = _LandmarkInputs(
+            faults=faults,
+            routes_version=self._routes_version,
+            host_ip=self._source_towards(str(pods[ANY_POD_NUMBER])),
+            outside_servers=tuple(self._parts.outside_servers()),
+        )
+        last_inputs, landmarks = self._last_landmarks or (None, None)
+        if landmarks is None or inputs != last_inputs:
+            landmarks = self._find_landmarks(inputs)
+            self._last_landmarks = (inputs, landmarks)
+        return Cuts(faults, landmarks)
+
+    def _find_landmarks(self, inputs: _LandmarkInputs) -> Landmarks:
+        """Walk all routes."""
         config = self._parts.config
         networks = cluster_networks(config)
         other_ranges = (IPv4Network(config.service_cidr), networks.load_balancers)
         dns = [Front(config.dns_address, config.dns_port, protocol) for protocol in PROTOCOLS]
-        landmarks = find_landmarks(
-            faults,
+        return find_landmarks(
+            inputs.faults,
             self._parts.listeners.routes,
             self._parts.compiler.nodes,
             services=(networks.services, *filter(None, other_ranges)),
-            host_ip=self._source_towards(str(networks.pods[ANY_POD_NUMBER])),
+            host_ip=inputs.host_ip,
             dns=dns if config.dns_address else (),
-            outside=self._parts.outside_servers(),
+            outside=inputs.outside_servers,
         )
-        return Cuts(faults, landmarks)
 
     def _source_towards(self, pod_ip: str) -> str:
         """Return the host's address on the bridge, or 0.0.0.0 if no route leads there yet."""
@@ -317,12 +303,3 @@ class Enforcer:
 def _is_host_address(ip: str) -> bool:
     """Return whether a client with a node's address is the host. A rootless host has 127.0.0.1."""
     return not IPv4Address(ip).is_loopback and is_local_address(ip)
-
-
-def _bound_port(sock: socket.socket) -> int:
-    """Return a socket's local port; choose one if it has none yet. Raises OSError."""
-    _, port = sock.getsockname()
-    if not port:
-        sock.bind(("", 0))
-        _, port = sock.getsockname()
-    return int(port)

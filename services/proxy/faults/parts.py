@@ -8,7 +8,6 @@ from ..core.compiler import Compiler
 from ..core.table import Front
 from ..relay.engine import Engine
 from ..relay.listeners import Listeners
-from ..sync.follower import Follower
 
 
 class Parts(NamedTuple):
@@ -17,7 +16,6 @@ class Parts(NamedTuple):
     config: Config
     engine: Engine
     listeners: Listeners
-    follower: Follower
     compiler: Compiler
     outside_servers: Callable[[], Iterable[Front]]
     """Returns the proxy's own servers that count as the OUTSIDE, such as the gateway."""

@@ -1,6 +1,7 @@
 """Starts the enforcement of node faults, and imports its code, once there is a fault."""
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final
@@ -14,6 +15,7 @@ from pybernetes.primitives.phrases import format_names
 from ..config import Config, has_host_bridge
 from ..core import nft
 from ..core.firewall import fault_table
+from ..core.table import Front, Route
 from ..firewall.nftables import Nftables
 from .parts import Parts
 
@@ -33,6 +35,13 @@ class Faults:
         self._enforcer: Enforcer | None = None
         self._has_enforcer = asyncio.Event()
         self._is_retired = asyncio.Event()
+
+    def apply_routes(self, changes: Mapping[Front, Route | None]) -> None:
+        """Serve changes of the routing table, except to the nodes that cannot learn of them."""
+        if self._enforcer is None:
+            self._parts.listeners.apply(changes)
+        else:
+            self._enforcer.apply_routes(changes)
 
     async def refusal(self, faults: NodeFaults) -> str:
         """Return why the packets of these faults would not vanish; else ""."""

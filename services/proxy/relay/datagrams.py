@@ -22,6 +22,7 @@ from ..core.outliers import Outliers
 from ..core.table import UDP, Backend
 from ..firewall.conntrack import Conntrack
 from . import packets
+from .cuts import Judge
 from .packets import Address
 from .sockets import HOST, Network, Place, connected_datagram_socket
 
@@ -135,13 +136,12 @@ class Datagrams:
         """Yield the balancer of each flow."""
         return (self._balancers_by_front[front] for front, _ in self._flows)
 
-    def review_cuts(self) -> None:
-        """Cut the flows that `network.judge` calls cut, and heal the others."""
+    def review_cuts(self, judge: Judge | None) -> None:
+        """Cut the open flows that `judge` calls cut, and heal the others."""
         for flow in self._flows.values():
-            self._review_cut(flow)
+            self._review_cut(flow, judge)
 
-    def _review_cut(self, flow: _Flow) -> None:
-        judge = self._network.judge
+    def _review_cut(self, flow: _Flow, judge: Judge | None) -> None:
         if judge is None:
             flow.is_cut = False
             return
@@ -249,7 +249,7 @@ class Datagrams:
         if self._conntrack is not None:
             self._conntrack.forget_flow(sock)
         flow = self._flows[front, client] = _Flow(front, client, client_ip, sock, backend)
-        self._review_cut(flow)
+        self._review_cut(flow, judge)
         self._load.opened(backend)
         self._loop.add_reader(sock, self._relay_from_backend, flow)
         self._touch(flow)

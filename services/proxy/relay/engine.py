@@ -29,7 +29,7 @@ from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import Backend
 from . import syn_filters
-from .cuts import set_cut
+from .cuts import Judge, set_cut
 from .deadlines import Deadlines
 from .dialer import CONNECT_TIMEOUT_S, EXHAUSTION_ERRNOS, Dialer
 from .handshakes import Handshakes
@@ -182,17 +182,17 @@ class Engine:
             self._streams.reset(client)
         self._streams.close_sockets()
 
-    def review_cuts(self) -> None:
-        """Cut the connections that `network.judge` calls cut, and heal the others."""
-        if self._handshakes is not None and self.network.judge is not None:
+    def review_cuts(self, judge: Judge | None) -> None:
+        """Cut the open connections that `judge` calls cut, and heal the others."""
+        if self._handshakes is not None and judge is not None:
             self._handshakes.end_exemptions()
         for side in self.sides():
             if side.backend is not None:  # a client's side follows its backend's
-                self._review_cut(side, side.backend)
+                self._review_cut(side, side.backend, judge)
 
-    def _review_cut(self, backend_side: Side, backend: Backend) -> None:
+    def _review_cut(self, backend_side: Side, backend: Backend, judge: Judge | None) -> None:
         is_cut = False
-        if (judge := self.network.judge) is not None:
+        if judge is not None:
             origin = backend_side.dial or backend_side.peer
             assert origin is not None
             assert origin.balancer is not None

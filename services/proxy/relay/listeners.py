@@ -29,6 +29,7 @@ from ..core.failures import Failure
 from ..core.outliers import Outliers
 from ..core.table import UDP, Backend, Front, Origin, Route
 from ..network.port_rules import PortRules
+from .cuts import Judge
 from .datagrams import Datagrams
 from .engine import Engine
 from .sockets import Place
@@ -142,9 +143,9 @@ class Listeners:
                 changes=len(changes),
             )
 
-    def review_cuts(self) -> None:
+    def review_cuts(self, judge: Judge | None) -> None:
         """Apply a change of the node faults to the UDP flows."""
-        self._datagrams.review_cuts()
+        self._datagrams.review_cuts(judge)
 
     def move_to_node_networks(self, node_ips: Collection[str]) -> None:
         """Reopen the sockets of nodes whose own networks were created, replaced or removed."""

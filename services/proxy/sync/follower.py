@@ -41,7 +41,6 @@ from ..core.machines import external_ip, node_ip, nodes_with_valid_ip
 from ..core.nodes import NOT_SIMULATED, NodeInfo
 from ..core.table import LOOPBACK, Front, Refusal, Route
 from ..core.zone import Zone
-from ..relay.listeners import Listeners
 from ..relay.sockets import is_local_address
 from . import snapshot
 from .snapshot import Entry, Observed, Update
@@ -69,6 +68,9 @@ HOSTS_FILE = Path("/etc/hosts")
 BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
 
+ApplyRoutes = Callable[[Mapping[Front, Route | None]], None]
+"""Serves the changes of the routing table; None removes a route."""
+
 Refused = Callable[[Refusal], None]
 """Reports a route that a Service or pod has requested, but that cannot be served."""
 
@@ -89,7 +91,7 @@ class Follower:
         informers: Informers,
         compiler: Compiler,
         zone: Zone,
-        listeners: Listeners,
+        apply_routes: ApplyRoutes,
         refused: Refused,
         data_dir: Path | None,
         progress: Progress,
@@ -101,8 +103,7 @@ class Follower:
         """With `lags`, Services' routes change as late as kube-proxy's. DNS never lags."""
         self.synced = asyncio.Event()
         """Set once a table built from fully synced informers is being served."""
-        self.apply_routes: Callable[[Mapping[Front, Route | None]], None] = listeners.apply
-        """Serves the changes of the routing table. Node faults replace it."""
+        self._apply_routes = apply_routes
         self._services: Informer[Service] = informers.of(Service)
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
         # Simulated nodes receive no traffic.
@@ -310,7 +311,7 @@ class Follower:
         for entry in entries:
             self._compiler.update(entry.key, entry.service, entry.slices)
         changes = self._compiler.table.commit()
-        self.apply_routes(changes.routes)
+        self._apply_routes(changes.routes)
         for refusal in changes.refusals:
             self._report_refusal(refusal)
 

@@ -68,7 +68,7 @@ async def running_follower(
                 informers,
                 Compiler(),
                 Zone("cluster.local", "127.0.0.1"),
-                listeners,
+                listeners.apply,
                 [].append,
                 None,
                 progress,
