@@ -30,6 +30,8 @@ UDP_GRACE_S: Final = 2.0
 """How long UDP responses are still forwarded after a handover."""
 SETTLE_S: Final = 30.0
 """The timeout for Ingresses and Gateways to claim an inherited socket."""
+ROUTES_LOAD_S: Final = 10.0
+"""How long readiness waits for Ingresses and Gateways. One unreadable kind must not prevent it."""
 FIRST_REVISION: Final = 1
 """Every cache that has completed its initial list is past this revision."""
 
@@ -100,6 +102,11 @@ class Lifecycle:
     async def _report_ready(self, firewall_opened: asyncio.Event) -> None:
         await firewall_opened.wait()
         await self._follower.synced.wait()
+        try:
+            async with asyncio.timeout(ROUTES_LOAD_S):
+                await self._http_routes.wait_loaded()
+        except TimeoutError:
+            log.warning("ready, although Ingresses or Gateways are not loaded yet")
         self._rpc.set_serving(True)
         log.info("synced", listeners=len(self._listeners.routes))
 

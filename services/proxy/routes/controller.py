@@ -24,6 +24,11 @@ That leaves four fifths of the CPU time for proxying requests.
 class Source(Protocol):
     """The Ingress controller or the Gateway API controller."""
 
+    @property
+    def is_synced(self) -> bool:
+        """Whether all its caches have synced."""
+        ...
+
     def sync(self) -> None:
         """Recompile and apply changed objects; do nothing while a cache has not synced."""
         ...
@@ -43,6 +48,8 @@ class Controller:
         """Start the loop. `claimed` are the addresses that Services and host ports already use."""
         self._proxy = proxy
         self._changed = asyncio.Event()
+        self.loaded = asyncio.Event()
+        """Set once the routes that existed when each source started are served."""
         self._sources: list[Source] = []
         self._writer = Writer(proxy.client)
         self._lookups = Lookups(proxy.informers, proxy.tasks, self._changed.set)
@@ -60,12 +67,14 @@ class Controller:
         """Start the Ingress controller."""
         from .ingresses import Ingresses
 
+        self.loaded.clear()
         self._sources.append(Ingresses(self._proxy, self._lookups, self.publisher, self._writer))
 
     def serve_gateways(self) -> None:
         """Start the Gateway API controller."""
         from .gateways import Gateways
 
+        self.loaded.clear()
         self._sources.append(Gateways(self._proxy, self._lookups, self.publisher, self._writer))
 
     async def _run(self) -> None:
@@ -76,5 +85,7 @@ class Controller:
             started_s = loop.time()
             for source in self._sources:
                 source.sync()
+            if not self._lookups.is_loading and all(source.is_synced for source in self._sources):
+                self.loaded.set()
             self._proxy.client.progress.moved()  # wakes whoever waits for the proxy to be idle
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))

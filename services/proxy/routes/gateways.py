@@ -60,10 +60,15 @@ class Gateways:
         lookups.follow(self._namespaces, lookups.mark_dependents)
         self._kinds = Kinds(proxy, lookups, writer, self._on_change)
 
+    @property
+    def is_synced(self) -> bool:
+        """Whether all caches have synced."""
+        return self._kinds.is_synced and self._namespaces.synced.is_set()
+
     def sync(self) -> None:
         """Recompile stale objects and queue their status writes, once all caches have synced."""
         lookups = self._lookups
-        if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
+        if not self.is_synced:
             return
         lookups.reference_grants = self._kinds.informers.get("ReferenceGrant")
         class_keys = lookups.take("GatewayClass")

@@ -76,9 +76,14 @@ class Ingresses:
         lookups.mark(PORTS_KEY)
         publisher.server.on_forbidden(self._warn_forbidden)
 
+    @property
+    def is_synced(self) -> bool:
+        """Whether all caches have synced."""
+        return self._lookups.is_synced(self._ingresses, self._classes)
+
     def sync(self) -> None:
         """Recompile the stale Ingresses and apply the result, once all caches have synced."""
-        if not self._lookups.is_synced(self._ingresses, self._classes):
+        if not self.is_synced:
             return
         stale = self._lookups.take("Ingress")
         changed_keys = [key for key in stale if self._recompile(key)]

@@ -5,7 +5,8 @@ proxy" below is the part that serves Services and host ports; "the gateway" serv
 Both may want the same `Front`, which is an address and port to listen on. The L4 proxy then wins.
 """
 
-from collections.abc import Awaitable, Container, Iterator
+import asyncio
+from collections.abc import Awaitable, Callable, Container, Iterator
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Service
@@ -38,6 +39,9 @@ class Trigger:
         self._proxy = proxy
         self._l4_fronts: Container[Front] = ()
         self._controller: Controller | None = None
+        self._checked_ingresses = asyncio.Event()
+        """Set once the Ingress controller has started, or is known not to be needed yet."""
+        self._checked_gateways = asyncio.Event()
 
     def start(self, l4_fronts: Container[Front]) -> None:
         """Start watching. The gateway will keep off the L4 proxy's addresses."""
@@ -49,6 +53,14 @@ class Trigger:
         if serves_ingress(config):
             self._proxy.writers.start(self._start_on_first_ingress(), "ingress-trigger")
             self._proxy.writers.start(self._start_on_gateway_crd(), "gateway-trigger")
+
+    async def wait_loaded(self) -> None:
+        """Wait until the Ingresses and Gateways that existed at the start are served."""
+        if serves_ingress(self._proxy.config):
+            await self._checked_ingresses.wait()
+            await self._checked_gateways.wait()
+        if self._controller is not None:
+            await self._controller.loaded.wait()
 
     def with_port_yielding(self, report: Report) -> Report:
         """Wrap the L4 proxy's callback for bind errors.
@@ -105,15 +117,17 @@ class Trigger:
             service is not None and LOCALHOST_HOSTS in service.metadata.annotations
         )
         if not has_published_hosts:
-            await first_object(ingresses)
+            await _wait_for_object(ingresses, on_empty=self._checked_ingresses.set)
         if controller := self._load_controller(ingresses):
             controller.serve_ingresses()
+        self._checked_ingresses.set()
 
     async def _start_on_gateway_crd(self) -> None:
         crds = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
-        await first_object(crds)
+        await _wait_for_object(crds, on_empty=self._checked_gateways.set)
         if controller := self._load_controller(crds):
             controller.serve_gateways()
+        self._checked_gateways.set()
 
     def _load_controller(self, informer: Informer[T]) -> "Controller | None":
         """Return the controller, creating it on first use, and stop the informer that triggered it.
@@ -136,3 +150,11 @@ class Trigger:
         self._proxy.informers.drop(informer)
         self._controller = self._controller or Controller(self._proxy, self._l4_fronts)
         return self._controller
+
+
+async def _wait_for_object(informer: Informer[T], on_empty: Callable[[], None]) -> None:
+    """Return once a collection has an object. Call `on_empty` if its first list has none."""
+    await informer.synced.wait()
+    if not informer.list():
+        on_empty()
+        await first_object(informer)
