@@ -1,17 +1,20 @@
 """Reads the user's package index, proxy and CA, and translates them between pip and uv.
 
-`installers.py` may use either tool, and they do not read each other's settings.
+`installers.py` may use either tool, and they do not read each other's settings. Each tool reads its
+own settings itself. Of uv's, pip gets only the sources of packages: it needs them to install uv.
 Sources: https://pip.pypa.io/en/stable/topics/configuration/ and
 https://docs.astral.sh/uv/concepts/configuration-files/.
 """
 
 import configparser
 import os
+import re
 import sys
 import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import quote, urlsplit
 
 Environment = Mapping[str, str]
 
@@ -32,6 +35,8 @@ UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
 UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
 UV_OWN_INDEX_VARIABLES = ("UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_OFFLINE")
 """uv's variables that would override the index that the user has given pip."""
+UV_SYSTEM_CA_VARIABLES = ("UV_SYSTEM_CERTS", "UV_NATIVE_TLS")
+"""Two names of one setting. Before version 0.11, uv knows only the second."""
 IRRELEVANT_TO_UV = {
     "break-system-packages",
     "cache-dir",
@@ -61,6 +66,14 @@ class Settings(NamedTuple):
     def merged(self) -> dict[str, str]:
         """What pip gets. Its own settings win."""
         return self.of_uv | self.of_pip
+
+
+class UvIndex(NamedTuple):
+    """An index of uv. Only the default one replaces PyPI."""
+
+    url: str
+    name: str = ""
+    is_default: bool = False
 
 
 def read(environment: Environment) -> Settings:
@@ -101,7 +114,8 @@ def pip_environment(settings: Settings, environment: Environment) -> dict[str, s
 def uv_environment(settings: Settings, environment: Environment) -> dict[str, str]:
     """Return the environment in which uv has pip's settings, before its own."""
     variables = dict(environment)
-    variables.setdefault("UV_SYSTEM_CERTS", "true")  # pip trusts the system's CAs
+    if variables.keys().isdisjoint(UV_SYSTEM_CA_VARIABLES):  # pip trusts the system's CAs
+        variables |= dict.fromkeys(UV_SYSTEM_CA_VARIABLES, "true")
     if "index-url" in settings.of_pip:
         for name in (*UV_OWN_INDEX_VARIABLES, "UV_CONFIG_FILE"):
             variables.pop(name, None)
@@ -179,46 +193,76 @@ def _pip_files(environment: Environment) -> list[Path]:
 
 
 def _read_uv(environment: Environment) -> dict[str, str]:
-    """Return what pip must know, so that it asks no index that uv would not."""
-    settings: dict[str, str] = {}
-    for file in filter(os.path.isfile, _uv_files(environment)):
+    """Return the settings with which pip asks the same sources as uv would."""
+    tables = _uv_tables(environment)
+    indexes = _indexes_in_variables(environment)
+    for table in tables:
+        indexes += _indexes_in_table(table)
+    default = [_with_login(index, environment) for index in indexes if index.is_default]
+    additional = [_with_login(index, environment) for index in indexes if not index.is_default]
+    links = [link for table in tables for link in table.get("find-links", ())]
+    is_offline = environment.get("UV_OFFLINE", "").lower() in TRUE
+    forbids_indexes = any(table.get("no-index") or table.get("offline") for table in tables)
+    settings = {
+        "index-url": default[0] if default else "",
+        "extra-index-url": " ".join(additional),
+        "find-links": " ".join(links),
+        "no-index": "true" if is_offline or forbids_indexes else "",
+        # uv has more ways to log in. pip must skip an index that refuses it, and not prompt.
+        "no-input": "true" if additional else "",
+    }
+    return {name: value for name, value in settings.items() if value}
+
+
+def _uv_tables(environment: Environment) -> list[dict[str, Any]]:
+    """Return the tables of uv's configuration files. An earlier one wins."""
+    tables = []
+    for file in filter(os.path.isfile, reversed(_uv_files(environment))):
         try:
             document = tomllib.loads(file.read_text(encoding="utf-8"))
         except tomllib.TOMLDecodeError as error:
             raise ValueError(f"{file} is not valid TOML: {error}") from None
-        settings |= _from_uv_table(document)
-        settings |= _from_uv_table(document.get("pip", {}))
-    if index := environment.get("UV_DEFAULT_INDEX") or environment.get("UV_INDEX_URL"):
-        settings["index-url"] = _without_name(index)
-    elif further_indexes := environment.get("UV_INDEX", "").split():
-        settings.setdefault("index-url", _without_name(further_indexes[0]))
-    if environment.get("UV_OFFLINE", "").lower() in TRUE:
-        settings["no-index"] = "true"
-    return settings
+        tables += [document.get("pip", {}), document]
+    return tables
 
 
-def _without_name(index: str) -> str:
-    """Return the URL of an index that may be written as NAME=URL."""
-    name, _, url = index.partition("=")
+def _indexes_in_variables(environment: Environment) -> list[UvIndex]:
+    indexes = [_parse_index(word) for word in environment.get("UV_INDEX", "").split()]
+    if default := environment.get("UV_DEFAULT_INDEX") or environment.get("UV_INDEX_URL"):
+        indexes.append(_parse_index(default)._replace(is_default=True))
+    return indexes
+
+
+def _parse_index(text: str) -> UvIndex:
+    """Parse URL or NAME=URL."""
+    name, _, url = text.partition("=")
     is_named = ":" not in name and url != ""
-    return url if is_named else index
+    return UvIndex(url, name) if is_named else UvIndex(text)
 
 
-def _from_uv_table(table: dict[str, Any]) -> dict[str, str]:
-    """Return the index settings in a table of uv.toml, under the names of pip's options."""
-    settings = {}
+def _indexes_in_table(table: dict[str, Any]) -> list[UvIndex]:
+    indexes = [
+        UvIndex(entry["url"], name=entry.get("name", ""), is_default=entry.get("default", False))
+        for entry in table.get("index", ())
+        if entry.get("default") or not entry.get("explicit")
+    ]
     if "index-url" in table:
-        settings["index-url"] = table["index-url"]
-    for index in table.get("index", ()):
-        if index.get("default"):
-            settings["index-url"] = index["url"]
-        elif not index.get("explicit"):  # uv asks it before PyPI
-            settings.setdefault("index-url", index["url"])
-    if table.get("no-index") or table.get("offline"):
-        settings["no-index"] = "true"
-    if "find-links" in table:
-        settings["find-links"] = " ".join(table["find-links"])
-    return settings
+        indexes.append(UvIndex(table["index-url"], is_default=True))
+    return indexes
+
+
+def _with_login(index: UvIndex, environment: Environment) -> str:
+    """Return an index's URL, with the login of UV_INDEX_NAME_USERNAME and _PASSWORD if any."""
+    prefix = "UV_INDEX_" + re.sub(r"[^A-Z0-9]", "_", index.name.upper())
+    username = quote(environment.get(f"{prefix}_USERNAME", ""), safe="")
+    password = quote(environment.get(f"{prefix}_PASSWORD", ""), safe="")
+    parts = urlsplit(index.url)
+    if not (parts.netloc and (username or password)):
+        return index.url
+    _, _, host = parts.netloc.rpartition("@")
+    # A username without a password may be a token. pip's messages hide it unless a colon follows.
+    login = f"{username}:{password}" if password else username
+    return parts._replace(netloc=f"{login}@{host}").geturl()
 
 
 def _uv_files(environment: Environment) -> list[Path]:

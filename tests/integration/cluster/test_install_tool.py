@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tempfile
+from base64 import b64encode
 from collections.abc import Iterator
 from importlib import metadata
 from importlib.util import source_from_cache
@@ -112,3 +113,43 @@ def test_uv_and_then_pip_ask_only_the_users_index(home: Path, variable: str) -> 
     assert "Installing with pip, which is slower, because uv has failed." in result.stderr
     assert "secret" not in result.stderr
     assert "Cannot install Pybernetes" in result.stderr.splitlines()[-1]
+
+
+class PrivateIndex(EmptyIndex):
+    """An empty index that demands a login."""
+
+    def do_GET(self) -> None:
+        if self.headers["Authorization"] == f"Basic {b64encode(b'jo:se/cret').decode()}":
+            super().do_GET()
+        else:
+            self.send_error(401)
+
+
+@pytest.mark.parametrize(
+    ("path", "password", "logged_in"),
+    [
+        (f"{sys.prefix}/bin:{os.defpath}", "se/cret", {"uv", "pip"}),
+        (os.defpath, "se/cret", {"pip"}),
+        (os.defpath, "wrong-cret", set()),
+    ],
+    ids=["with uv", "without uv", "refused"],
+)
+def test_an_additional_index_gets_its_login_and_pypi_is_asked_too(
+    home: Path, path: str, password: str, logged_in: set[str]
+) -> None:
+    with HttpServer(PrivateIndex) as server:
+        server.requests = set()
+        address = f"127.0.0.1:{server.port}"
+        env = {
+            "UV_INDEX": f"company=http://{address}/company",
+            "UV_INDEX_COMPANY_USERNAME": "jo",
+            "UV_INDEX_COMPANY_PASSWORD": password,
+            "HTTPS_PROXY": f"http://{address}",  # so that no request for PyPI leaves this machine
+            "PATH": path,
+            "PIP_CONFIG_FILE": os.devnull,
+            "PIP_RETRIES": "0",
+        }
+        result = install(home, env)
+    assert server.requests == {("pypi.org:443", False), *((tool, True) for tool in logged_in)}
+    assert "cret" not in result.stderr
+    assert "User for" not in result.stdout

@@ -18,6 +18,9 @@ from tests.support.http_server import Handler, HttpServer
 from tests.support.paths import ROOT
 
 MIRROR = "https://mirror.test/simple"
+LOGIN = {"UV_INDEX_MY_TEAM_USERNAME": "jo", "UV_INDEX_MY_TEAM_PASSWORD": "s@ /t"}
+MIRROR_WITH_LOGIN = "https://jo:s%40%20%2Ft@mirror.test/simple"
+SYSTEM_CAS = {"UV_SYSTEM_CERTS": "true", "UV_NATIVE_TLS": "true"}
 PROGRAM = b"the program"
 
 
@@ -65,8 +68,7 @@ def test_the_same_files_are_read_as_by_pip(index_settings, tmp_path: Path, named
         ({}, {"UV_DEFAULT_INDEX": f"company={MIRROR}"}, MIRROR),
         ({".config/uv/uv.toml": f"[[index]]\nurl='{MIRROR}'\ndefault=true"}, {}, MIRROR),
         ({"system/uv/uv.toml": f"[pip]\nindex-url='{MIRROR}'"}, {}, MIRROR),
-        ({}, {"UV_INDEX": f"company={MIRROR} other"}, MIRROR),
-        ({".config/uv/uv.toml": f"[[index]]\nurl='{MIRROR}'"}, {}, MIRROR),
+        ({}, {"UV_INDEX": "company=other", "UV_DEFAULT_INDEX": MIRROR}, MIRROR),
         ({}, {"PIP_INDEX_URL": MIRROR, "UV_OFFLINE": "1"}, MIRROR),
         ({}, {"PIP_NO_INDEX": "1"}, None),
         ({}, {"UV_OFFLINE": "1"}, None),
@@ -83,6 +85,35 @@ def test_the_index_of_either_tool_is_used(index_settings, tmp_path, files, varia
     assert index is None or for_pip["PIP_INDEX_URL"] == index
 
 
+@pytest.mark.parametrize(
+    ("table", "variables"),
+    [
+        ("", {"UV_INDEX": f"my-team={MIRROR}"}),
+        (f"[[index]]\nname='my-team'\nurl='{MIRROR}'\n[[index]]\nurl='x'\nexplicit=true", {}),
+    ],
+)
+def test_an_additional_index_keeps_pypi_and_its_login(index_settings, tmp_path, table, variables):
+    env = write(tmp_path, {".config/uv/uv.toml": table}) | variables | LOGIN
+    settings = index_settings.read(env | {"PIP_CONFIG_FILE": "/dev/null"})
+    assert index_settings.index_url(settings) == index_settings.PYPI
+    assert index_settings.pip_environment(settings, {}) == {
+        "PIP_EXTRA_INDEX_URL": MIRROR_WITH_LOGIN,
+        "PIP_NO_INPUT": "true",
+    }
+    assert index_settings.uv_environment(settings, env) == env | SYSTEM_CAS
+
+
+def test_a_default_index_keeps_its_login(index_settings, tmp_path) -> None:
+    variables = {"UV_DEFAULT_INDEX": f"my-team={MIRROR}", "PIP_CONFIG_FILE": "/dev/null"}
+    settings = index_settings.read(write(tmp_path, {}) | variables | LOGIN)
+    assert index_settings.pip_environment(settings, {}) == {"PIP_INDEX_URL": MIRROR_WITH_LOGIN}
+
+
+def test_the_users_choice_of_cas_for_uv_stays(index_settings) -> None:
+    variables = {"UV_NATIVE_TLS": "false"}
+    assert index_settings.uv_environment(index_settings.Settings({}, {}), variables) == variables
+
+
 def test_uv_gets_the_settings_of_pip(index_settings, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     write(tmp_path, {"ca.pem": ""})
@@ -93,7 +124,7 @@ def test_uv_gets_the_settings_of_pip(index_settings, tmp_path, monkeypatch) -> N
         "SSL_CERT_FILE": f"{tmp_path}/ca.pem",
         "UV_EXTRA_INDEX_URL": "one two",
         "UV_INDEX_STRATEGY": "unsafe-best-match",
-        "UV_SYSTEM_CERTS": "true",
+        **SYSTEM_CAS,
     }
     assert index_settings.uv_flags(settings) == [f"--find-links={tmp_path}", "--no-index"]
 
@@ -103,7 +134,7 @@ def test_uvs_own_indexes_do_not_override_that_of_pip(index_settings) -> None:
     assert index_settings.uv_environment(settings, {"UV_INDEX": "other", "UV_OFFLINE": "1"}) == {
         "UV_DEFAULT_INDEX": MIRROR,
         "UV_NO_CONFIG": "true",
-        "UV_SYSTEM_CERTS": "true",
+        **SYSTEM_CAS,
     }
 
 
