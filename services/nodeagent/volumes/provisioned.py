@@ -17,7 +17,7 @@ from pybernetes.engine.host import recorded_volumes
 
 from ..core.pods.environment import ConfigError
 
-ROOT = "local-volumes"
+ROOT = local_volumes.DIRECTORY
 USED = "used-volumes"
 """The directory of the marker files."""
 

@@ -6,7 +6,8 @@ next. A Role is named `NAMESPACE/NAME`.
 
 Differs: Kubernetes has no roles for the vertical autoscaler and the local snapshot controller.
 Also, the node controller here may read Leases, and the certificate controller may approve
-kubelet-serving renewals, and approve and sign the certificates of proxies.
+kubelet-serving renewals, and approve and sign the certificates of proxies. The PV binder has a
+Role for its record of deleted local volumes.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,namespace}_policy.go.
 """
@@ -304,6 +305,9 @@ kube-system/system:controller:bootstrap-signer
   read core secrets
 kube-system/system:controller:cloud-provider
   read,create core configmaps
+kube-system/system:controller:persistent-volume-binder
+  create core configmaps
+  get,patch core configmaps pybernetes-deleted-volumes
 kube-system/system:controller:token-cleaner
   read,delete core secrets
   create,update,patch core,events.k8s.io events

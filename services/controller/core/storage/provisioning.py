@@ -150,8 +150,6 @@ def _new_local_pv(claim: PersistentVolumeClaim, storage_class: StorageClass, nod
     meta = claim.metadata
     spec = claim.spec
     name = f"pvc-{meta.uid}"
-    hostname = node.metadata.labels.get(well_known.HOSTNAME, node.metadata.name)
-    node_requirement = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
     return {
         "metadata": {
             "name": name,
@@ -169,10 +167,19 @@ def _new_local_pv(claim: PersistentVolumeClaim, storage_class: StorageClass, nod
             "storageClassName": storage_class.metadata.name,
             "persistentVolumeReclaimPolicy": storage_class.reclaim_policy or "Delete",
             "claimRef": reference(claim),
-            "local": {"path": f"{node.metadata.annotations[local_volumes.ROOT]}/{name}"},
-            "nodeAffinity": {
-                "required": {"nodeSelectorTerms": [{"matchExpressions": [node_requirement]}]}
-            },
+            **local_source(name, node),
+        },
+    }
+
+
+def local_source(name: str, node: Node) -> Json:
+    """Return the fields of a PV's spec that say where its directory is."""
+    hostname = node.metadata.labels.get(well_known.HOSTNAME, node.metadata.name)
+    node_requirement = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
+    return {
+        "local": {"path": f"{node.metadata.annotations[local_volumes.ROOT]}/{name}"},
+        "nodeAffinity": {
+            "required": {"nodeSelectorTerms": [{"matchExpressions": [node_requirement]}]}
         },
     }
 

@@ -13,13 +13,13 @@ from datetime import UTC, datetime, timedelta
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.contracts import local_volumes
-from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import volumes
 
 from .. import pods
-from ..actions import Action, Create, Delete, Patch, RecheckAt, RecordEvent, tree_of
+from ..actions import Action, Create, Delete, RecheckAt, RecordEvent, tree_of
+from . import deleted_volumes
 from .binding import set_phase, unbind
 
 RECYCLER_NAMESPACE = "default"
@@ -51,6 +51,7 @@ class Observed:
     """The PV's recycler pod."""
     has_node: bool = True
     """Whether the node that has the volume's directory still exists."""
+    records: deleted_volumes.Records | None = None
     now: datetime = _MIN_TIME
 
 
@@ -73,8 +74,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield from _release(observed)
     else:
         yield from unbind(pv)
-    if not observed.has_node:
-        yield from _remove_directory_finalizer(pv)
+    yield from deleted_volumes.reconcile_volume(pv, observed.records, has_node=observed.has_node)
 
 
 def recycler_key(pv: PersistentVolume) -> tuple[str, str]:
@@ -219,22 +219,6 @@ def _report_mode_mismatch(pv: PersistentVolume, pvc: PersistentVolumeClaim) -> I
     yield RecordEvent(pv, "Warning", "VolumeMismatch", f"{text} {detail}")
     text = f'Cannot bind PersistentVolume "{pv.metadata.name}" to requested'
     yield RecordEvent(pvc, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {detail}")
-
-
-def _remove_directory_finalizer(pv: PersistentVolume) -> Iterator[Action]:
-    """Let a deleted local PV go although its node is gone.
-
-    Normally the node removes the volume's directory, and then this finalizer.
-    """
-    meta = pv.metadata
-    if (
-        meta.deletion_timestamp is not None
-        and _is_provisioned(pv)
-        and local_volumes.FINALIZER in meta.finalizers
-        and well_known.PV_FINALIZER not in meta.finalizers  # the PV is no longer in use
-    ):
-        remaining = [name for name in meta.finalizers if name != local_volumes.FINALIZER]
-        yield Patch(pv, {"metadata": {"finalizers": remaining or None}})
 
 
 def _claim_uid(pv: PersistentVolume) -> str:

@@ -12,15 +12,17 @@ objects, and `_reconcile` turns them into actions. The observer also defines the
 
 from collections.abc import Callable, Iterator
 
-from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
+from pybernetes.api.core_v1 import ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.contracts import local_volumes
 from pybernetes.rules import volumes
 
 from ...config import Config
 from ...core.actions import Action
 from ...core.pods import is_terminal
-from ...core.storage import claims, consumers, provisioning, reclaiming, sources
+from ...core.storage import claims, consumers, deleted_volumes, provisioning, reclaiming, sources
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .observing import NO_CLASS, Observation, Observer
@@ -36,7 +38,7 @@ def binder(context: ControllerContext, _: Config) -> Loop:
         observe=observer.observe,
         reconcile=_reconcile,
         keys=observer.keys,
-        needs=(*storage_caches, caches.pods, caches.nodes),
+        needs=(*storage_caches, observer.records_cache, caches.pods, caches.nodes),
         component="persistentvolume-controller",
     )
 
@@ -89,6 +91,7 @@ def binder(context: ControllerContext, _: Config) -> Loop:
                 enqueue_pending(storage_class.metadata.name)
 
     _follow_sources(observer, controller.queue.add)
+    _follow_records(observer, caches.nodes, controller.queue.add)
     observer.pvc_cache.add_handler(claim_changed)
     observer.pv_cache.add_handler(volume_changed)
     observer.class_cache.add_handler(class_changed)
@@ -118,7 +121,30 @@ def _follow_sources(observer: Observer, enqueue: Callable[[Key], None]) -> None:
     observer.pv_cache.add_handler(volume_changed)
 
 
+def _follow_records(
+    observer: Observer, nodes: Informer[Node], enqueue: Callable[[Key], None]
+) -> None:
+    """Enqueue a deleted PV when its record appears, and when its node returns."""
+
+    def records_changed(old: ConfigMap | None, new: ConfigMap | None) -> None:
+        known = old.data if old else {}
+        for name in new.data if new else ():
+            if name not in known:
+                enqueue(("", name))
+
+    def node_changed(old: Node | None, new: Node | None) -> None:
+        had_root = old is not None and local_volumes.ROOT in old.metadata.annotations
+        if new is not None and not had_root:
+            for key in observer.recorded_keys(new.metadata.name):
+                enqueue(key)
+
+    observer.records_cache.add_handler(records_changed)
+    nodes.add_handler(node_changed)
+
+
 def _reconcile(observed: Observation) -> Iterator[Action]:
     if isinstance(observed, claims.Observed):
         return claims.reconcile(observed)
+    if isinstance(observed, deleted_volumes.Returned):
+        return deleted_volumes.reconcile_returned(observed)
     return reclaiming.reconcile(observed)

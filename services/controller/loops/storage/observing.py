@@ -14,11 +14,11 @@ from pybernetes.machinery import errors
 from pybernetes.rules import volumes
 
 from ...core.pods import is_terminal
-from ...core.storage import claims, provisioning, reclaiming, sources
+from ...core.storage import claims, deleted_volumes, provisioning, reclaiming, sources
 from ..parts import ControllerContext
 
-Observation = claims.Observed | reclaiming.Observed
-"""The inputs for reconciling a PVC, or a PV."""
+Observation = claims.Observed | reclaiming.Observed | deleted_volumes.Returned
+"""The inputs for reconciling a PVC, a PV, or the record of a deleted PV."""
 
 NO_CLASS = "/"
 """The index key of pending PVCs without a storageClassName; not a valid StorageClass name."""
@@ -34,6 +34,11 @@ class Observer:
         self.pvc_cache = context.caches.of(PersistentVolumeClaim)
         self.pv_cache = context.caches.of(PersistentVolume)
         self.class_cache = context.caches.of(StorageClass)
+        self.records_cache = context.caches.of(
+            deleted_volumes.Records,
+            field_selector=f"metadata.name={deleted_volumes.NAME}",
+            namespace=deleted_volumes.NAMESPACE,
+        )
         self._add_indexes()
 
     def _add_indexes(self) -> None:
@@ -55,18 +60,44 @@ class Observer:
         )
 
     def keys(self) -> Iterator[Key]:
-        """Yield the keys of all PVCs and PVs."""
+        """Yield the keys of all PVCs and PVs, and of the deleted PVs that have a record."""
         yield from map(key_of, self.pvc_cache.list())
         yield from map(key_of, self.pv_cache.list())
+        yield from self.recorded_keys()
+
+    def recorded_keys(self, node_name: str = "") -> list[Key]:
+        """Return the keys of the deleted PVs that have a record: all, or those of one node."""
+        records = self._records()
+        nodes_by_pv = records.data if records else {}
+        return [("", pv) for pv, node in nodes_by_pv.items() if node_name in ("", node)]
+
+    def _records(self) -> deleted_volumes.Records | None:
+        return self.records_cache.get(deleted_volumes.NAMESPACE, deleted_volumes.NAME)
 
     async def observe(self, key: Key) -> Observation | None:
         """Return the inputs of one reconcile; None if the object does not exist."""
-        namespace, _ = key
+        namespace, name = key
         if namespace:  # a PVC; PVs are cluster-scoped
             pvc = self.pvc_cache.get(*key)
             return None if pvc is None else await self._observe_claim(pvc)
         pv = self.pv_cache.get(*key)
-        return None if pv is None else await self._observe_volume(pv)
+        return await (self._observe_record(name) if pv is None else self._observe_volume(pv))
+
+    async def _observe_record(self, name: str) -> deleted_volumes.Returned | None:
+        """Return the inputs for a deleted PV, if it has a record and its node has returned."""
+        records = self._records()
+        node = self._caches.nodes.get("", records.data.get(name, "")) if records else None
+        if node is None or local_volumes.ROOT not in node.metadata.annotations:
+            return None
+        records = await self._get_live(
+            deleted_volumes.Records, deleted_volumes.NAME, deleted_volumes.NAMESPACE
+        )
+        if records is None:
+            return None
+        all_volumes = await self._client.list(PersistentVolume)
+        return deleted_volumes.Returned(
+            name=name, node=node, records=records, volumes=all_volumes.items
+        )
 
     async def _observe_claim(self, pvc: PersistentVolumeClaim) -> claims.Observed:
         if pv_name := pvc.spec.volume_name:
@@ -103,7 +134,7 @@ class Observer:
         node_name = pv.metadata.labels.get(local_volumes.NODE)
         has_node = node_name is None or self._caches.nodes.get("", node_name) is not None
         if ref is None or not ref.uid:  # without a UID, the PV is only reserved, not bound
-            return reclaiming.Observed(pv, has_node=has_node)
+            return reclaiming.Observed(pv, has_node=has_node, records=self._records())
         pvc = self.pvc_cache.get(ref.namespace, ref.name)
         if pvc is None or pvc.metadata.uid != ref.uid:
             pvc = await self._get_live(PersistentVolumeClaim, ref.name, ref.namespace)
@@ -117,6 +148,7 @@ class Observer:
             ),
             recycler=self._caches.pods.get(*reclaiming.recycler_key(pv)),
             has_node=has_node,
+            records=self._records(),
             now=self._clock.now(),
         )
 

@@ -33,8 +33,6 @@ UNREACHABLE: Final = "Unreachable"
 """The FAILS value for a node that sends no heartbeats and no pod status."""
 PORT: Final = 10250
 """The advertised kubelet port; the API server connects to the agent's address instead."""
-VOLUMES: Final = "/simulated/local-volumes"
-"""The nominal root directory of local volumes."""
 _UUID_NAMESPACE: Final = UUID("f1d0c0de-0000-4000-8000-000000000000")
 """The UUID namespace from which stable machine IDs are derived."""
 _PROVIDER: Final = "simulated://"
@@ -180,7 +178,7 @@ def repair_patches(
 
 
 def _annotations(addresses: NodeAddresses) -> dict[str, str]:
-    return {node_agents.ADDRESS: addresses.agent, local_volumes.ROOT: VOLUMES}
+    return {node_agents.ADDRESS: addresses.agent, local_volumes.ROOT: local_volumes.SIMULATED_ROOT}
 
 
 def _status_and_conditions(
