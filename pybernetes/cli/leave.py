@@ -4,6 +4,7 @@ import argparse
 
 from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.contracts import local_volumes
 from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
 
@@ -36,6 +37,9 @@ def _leave(arguments: argparse.Namespace) -> int:
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")
     print(hints.for_cluster("`pybernetes down --purge` deletes them.", spec.data_dir))
+    if volumes := sorted(spec.data_dir.glob(f"nodes/*/{local_volumes.DIRECTORY}/[!.]*")):
+        print("Pods that use these PVs stay Pending until this machine joins again:")
+        print("\n".join(f"  {volume.name}" for volume in volumes))
     for replaced in sorted(spec.data_dir.glob("replaced.*")):
         print(f"{replaced} still has keys or store data from before a restore.")
     return 0

@@ -12,9 +12,14 @@ def add_command(commands: Commands) -> None:
 
 
 def _remove(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations import stranded_volumes
     from pybernetes.operations.machines import leave
 
     spec = require_multi_machine(running_control_plane(arguments))
-    run_async(leave.remove(spec, arguments.machine, force=arguments.force))
+    stranded = run_async(leave.remove(spec, arguments.machine, force=arguments.force))
     print(f"Removed {arguments.machine}.")
+    for line in stranded_volumes.describe(stranded):
+        print(line)
+    if stranded:
+        print("Join the machine again under its name, or delete the PVCs and lose their data.")
     return 0

@@ -7,13 +7,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pybernetes.cluster import cleanup, fault_requests, ports
+from pybernetes.cluster import cleanup, fault_requests, hints, ports
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import listeners
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
 from pybernetes.machinery.errors import ApiError, NotFound
 
 if TYPE_CHECKING:
+    from pybernetes.api.core_v1 import PersistentVolume
     from pybernetes.client.objects import ObjectsClient
 
 
@@ -33,7 +34,7 @@ def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
 
 
 def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
-    """Clean up the stopped nodes, on the host and in the API.
+    """Clean up the stopped nodes, on the host and in the API, and print what was removed.
 
     Their pods are then rescheduled; their volumes are kept in case the nodes return. If this is
     interrupted, `down` finishes the cleanup of the host. Raises ClusterError.
@@ -44,22 +45,35 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
     from pybernetes.client import KubeconfigError
 
+    from . import stranded_volumes
+
     names = [spec.node_name(number) for number in numbers]
     cleanup.clean_nodes(spec, numbers)
     fault_requests.forget_nodes(spec, names)
     try:
-        asyncio.run(_delete_from_api(spec, names))
+        stranded = asyncio.run(_delete_from_api(spec, names))
     except (ApiError, KubeconfigError) as error:
         raise ClusterError(
             f"cannot delete the Node objects of the removed nodes: {error}"
         ) from error
+    lines = [f"Removed {', '.join(names)}.", *stranded_volumes.describe(stranded)]
+    if stranded:
+        cure = f"To use them again, run: pybernetes up --nodes {max(numbers)}"
+        lines.append(f"The removed nodes keep their files in {spec.data_dir / 'nodes'}.")
+        lines.append(hints.for_cluster(cure, spec.data_dir))
+    print("\n".join(lines), flush=True)
 
 
-async def _delete_from_api(spec: ClusterSpec, names: Sequence[str]) -> None:
+async def _delete_from_api(spec: ClusterSpec, names: Sequence[str]) -> "list[PersistentVolume]":
+    """Delete Nodes and their pods; return the PVs that this strands."""
     from pybernetes.client.connect import connect
 
+    from . import stranded_volumes
+
     async with connect(spec.kubeconfig) as client:
+        stranded = await stranded_volumes.read(client, names)
         await delete_nodes(client, names)
+    return stranded
 
 
 async def delete_nodes(client: "ObjectsClient", names: Sequence[str]) -> None:

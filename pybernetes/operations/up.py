@@ -157,6 +157,10 @@ def _start_or_update(
     # If the wait fails because a signal has killed the supervisor, that signal is reported.
     with control.reporting_signal(supervisor_pid):
         wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
+    if saved and saved.nodes > spec.nodes and not spec.max_nodes:
+        # The removal starts gRPC threads, after which this process could not fork services.
+        surplus = range(spec.nodes + 1, saved.nodes + 1)
+        forks.check_in_fork(partial(resizing.remove_nodes, spec, surplus))
     return spec
 
 

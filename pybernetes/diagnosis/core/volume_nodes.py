@@ -24,6 +24,7 @@ from .findings import Ref
 from .inquiry import Cause, Inquiry
 from .snapshot import Snapshot, claims_of
 
+NODE_NOT_FOUND: Final = "VolumeNodeNotFound"
 _LOCAL_NODE: Final = re.compile(r"node-(?P<number>[1-9]\d*)")
 
 
@@ -38,8 +39,18 @@ def check(inquiry: Inquiry, pod: Pod) -> Cause | None:
         ):
             note = f'{Ref.of(pod).title} cannot run elsewhere: PVC "{pvc.metadata.name}" is there.'
             chain = (Ref.of(pod), Ref.of(pvc), *cause.chain)
-            return cause._replace(chain=chain, evidence=[note, *cause.evidence])
+            next_steps = cause.next_steps
+            if cause.reason == NODE_NOT_FOUND:
+                next_steps += _give_up_volume(pvc)
+            evidence = [note, *cause.evidence]
+            return cause._replace(chain=chain, evidence=evidence, next_steps=next_steps)
     return None
+
+
+def _give_up_volume(pvc: PersistentVolumeClaim) -> steps.Steps:
+    advice = "If the node will not return, delete the PVC, and then create it again"
+    command = steps.kubectl_command("delete", Ref.of(pvc))
+    return (steps.Step(advice, command, harm="deletes the volume's data"),)
 
 
 def bound_volumes(
@@ -117,7 +128,7 @@ def _missing_node_cause(inquiry: Inquiry, name: str) -> Cause:
     if number > max(existing, default=0) and inquiry.snapshot.can_resize_nodes:
         next_steps = steps.on_host(advice, f"pybernetes up --nodes {number}")
     return Cause(
-        reason="VolumeNodeNotFound",
+        reason=NODE_NOT_FOUND,
         summary=f'Node "{name}" holds a volume, but does not exist.',
         chain=(Ref.to(Node.resource, "", name),),
         next_steps=next_steps,

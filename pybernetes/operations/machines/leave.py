@@ -10,7 +10,7 @@ import socket
 from dataclasses import replace
 from typing import Final
 
-from pybernetes.api.core_v1 import Node
+from pybernetes.api.core_v1 import Node, PersistentVolume
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
@@ -18,6 +18,7 @@ from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.errors import NotFound, Unauthorized
 from pybernetes.rpc.machines import v1_pb2 as pb
 
+from .. import stranded_volumes
 from ..backup.settings import CREDENTIALS
 from ..control_plane_files import COPIES
 from . import client as calls
@@ -72,8 +73,11 @@ def delete_credentials(spec: ClusterSpec) -> None:
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)  # the marker of an incomplete join
 
 
-async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
-    """Remove another machine, from a control-plane machine. Raises ApiError, ClusterError."""
+async def remove(spec: ClusterSpec, name: str, *, force: bool) -> list[PersistentVolume]:
+    """Remove another machine, from a control-plane machine; return the PVs that this strands.
+
+    Raises ApiError, ClusterError.
+    """
     if name == spec.machine:
         raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
     async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
@@ -90,7 +94,9 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
                 f"{name} is still running; run `pybernetes leave` there. With --force, its pods"
                 " may be started elsewhere before they have stopped"
             )
+        stranded = await stranded_volumes.read(client, machines[id_by_name[name]].node_names)
         await removal.complete(client, store, id_by_name[name])
+    return stranded
 
 
 async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:

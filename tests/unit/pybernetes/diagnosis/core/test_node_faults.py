@@ -73,7 +73,9 @@ def test_a_missing_node_that_holds_a_volume_is_named():
     scene.node("node-1")
     (finding,) = scene.explain(pod_with_volume_on(scene, "node-2"))
     assert finding.summary == 'Node "node-2" holds a volume, but does not exist.'
-    assert finding.steps == ("Add that node again: pybernetes up --nodes 2",)
+    add_node, give_up = finding.steps
+    assert add_node == "Add that node again: pybernetes up --nodes 2"
+    assert give_up.endswith("data: kubectl -n shop delete persistentvolumeclaim/data")
 
 
 def test_a_dead_node_that_holds_a_volume_is_the_cause():
