@@ -9,7 +9,7 @@ from .arguments import Commands, data_dir, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
-    help = "Check this host, and test a running cluster from a pod."
+    help = "Check this host and start a test pod, in a temporary cluster if none is running."
     add = commands.add_for_cluster("doctor", _doctor, help).add_argument
     add("--json", action="store_true", help="print JSON")
     help = "also test egress: connect from the pod to this address"

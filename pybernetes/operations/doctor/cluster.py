@@ -17,7 +17,7 @@ from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
 from . import pasting, strict
 from .checks import ERROR, OK, WARNING, Check
 from .findings import NO_DNS
-from .pods import PodError, run_probes
+from .pods import SHOW_STATUS, PodError, run_probes
 
 ACTIONS: Final = {
     "pod-to-pod": "reach another pod",
@@ -27,7 +27,6 @@ ACTIONS: Final = {
     "egress": "reach the outside address",
 }
 """The action that a pod attempts, by check name."""
-SHOW_STATUS: Final = "pybernetes status --verbose"
 LIST_POLICIES: Final = "kubectl get networkpolicy -n kube-system"
 
 

@@ -2,7 +2,8 @@
 
 One is a server behind a Service, and the other a client that connects to several targets. Both run
 `probe.py`, and need no registry. They use this machine's Python: directly where the process runtime
-allows that, and otherwise from hostPath volumes in the empty pause image.
+allows that, and otherwise from hostPath volumes in the empty pause image. The temporary cluster of
+`trial.py` runs only the client, without targets.
 """
 
 import asyncio
@@ -17,7 +18,7 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Final, TypeVar
 
-from pybernetes.api.core_v1 import Node, Pod, Service
+from pybernetes.api.core_v1 import Node, Pod, Service, ServiceAccount
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.cluster.spec import ClusterSpec
@@ -31,11 +32,13 @@ NAMESPACE: Final = "kube-system"
 LABEL: Final = "pybernetes.io/doctor"
 TIMEOUT_S: Final = 120
 """The timeout of each of the three waits. If doctor is killed, its pods stop after their sum."""
+ASK_WHY: Final = "pybernetes why"
+SHOW_STATUS: Final = "pybernetes status --verbose"
 PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", sys.base_prefix)
 
 Targets = Mapping[str, tuple[str, int]]
 """The host and port that the client tries, by the name of the check."""
-T = TypeVar("T", Pod, EndpointSlice)
+T = TypeVar("T", Pod, EndpointSlice, ServiceAccount)
 
 
 class PodError(Exception):
@@ -46,9 +49,7 @@ async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool
     """Return each target's error, empty if it works. Raises PodError, ApiError, ClusterError."""
     async with open_connection(spec.kubeconfig) as connection:
         client = connection.client
-        node = await client.get(Node, spec.node_name(1))
-        runtime = node.status.node_info.container_runtime_version.partition("://")[0]
-        image = await asyncio.to_thread(_provide_image, spec, runtime)
+        image = await _provide_image(connection, spec, prefers_image=spec.images == "always")
         probe_run = _ProbeRun(connection, f"doctor-{secrets.token_hex(4)}", image)
         try:
             last_node = spec.node_name(spec.nodes)  # the client runs on the first node
@@ -64,16 +65,27 @@ async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool
                 )
 
 
-def _provide_image(spec: ClusterSpec, runtime: str) -> str:
+async def run_one_pod(spec: ClusterSpec) -> None:
+    """Run a pod to completion in a temporary cluster. Raises PodError, ApiError, ClusterError."""
+    async with open_connection(spec.kubeconfig) as connection:
+        image = await _provide_image(connection, spec, prefers_image=spec.images != "never")
+        probe_run = _ProbeRun(connection, "doctor", image)
+        await probe_run.wait_for_service_account()
+        await probe_run.run_client(spec.node_name(1), targets={})
+
+
+async def _provide_image(connection: Connection, spec: ClusterSpec, *, prefers_image: bool) -> str:
     """Return an image that the nodes have; empty if pods need none. Raises ClusterError."""
-    if runtime == "process" and spec.images != "always":
+    node = await connection.client.get(Node, spec.node_name(1))
+    runtime = node.status.node_info.container_runtime_version.partition("://")[0]
+    if runtime == "process" and not prefers_image:
         return ""
     if runtime != "docker":  # with Docker, the node agent loads it for the pod's sandbox
         from ..images import load_image
 
         with tempfile.NamedTemporaryFile(prefix="pybernetes-", buffering=0) as archive:
             archive.write(pause.archive(platform.machine()))
-            load_image(spec, archive.name, name="")
+            await asyncio.to_thread(load_image, spec, archive.name, name="")
     return pause.IMAGE
 
 
@@ -85,6 +97,11 @@ class _ProbeRun:
         self._client = connection.client
         self._image = image
         self.name = name
+
+    async def wait_for_service_account(self) -> None:
+        """Wait until a new cluster admits pods."""
+        if not await self._watch_until(ServiceAccount, "", _is_default_account):
+            raise PodError(f"{NAMESPACE} got no default ServiceAccount", SHOW_STATUS)
 
     async def start_server(self, node: str) -> tuple[str, str]:
         """Start the server; return its Service's ClusterIP and its pod IP."""
@@ -104,7 +121,7 @@ class _ProbeRun:
         server = await self._wait_for_pod(pod_meta["name"], "Running")
         selector = f"kubernetes.io/service-name={self.name}"
         if not await self._watch_until(EndpointSlice, selector, _has_ready_endpoint):
-            raise PodError("the Service got no endpoint", "pybernetes status --verbose")
+            raise PodError("the Service got no endpoint", SHOW_STATUS)
         return service["spec"]["clusterIP"], server.status.pod_ip
 
     async def run_client(self, node: str, targets: Targets) -> dict[str, str]:
@@ -142,9 +159,9 @@ class _ProbeRun:
             details = " ".join([finding.summary, *finding.evidence, *finding.log])
             # `finding.next` is the suggested next step. It is useless if it names this pod, which
             # is about to be deleted.
-            fix = "pybernetes why" if name in finding.next else finding.next
+            fix = ASK_WHY if name in finding.next else finding.next
             raise PodError(details, fix)
-        raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
+        raise PodError(f"a pod did not start within {TIMEOUT_S} s", SHOW_STATUS)
 
     async def _watch_until(
         self, kind: type[T], selector: str, is_done: Callable[[T], bool]
@@ -192,6 +209,10 @@ def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
         "activeDeadlineSeconds": 3 * TIMEOUT_S,
         "terminationGracePeriodSeconds": 1,
     }
+
+
+def _is_default_account(account: ServiceAccount) -> bool:
+    return account.metadata.name == "default"
 
 
 def _has_ready_endpoint(endpoints: EndpointSlice) -> bool:

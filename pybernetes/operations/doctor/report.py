@@ -49,6 +49,8 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
         return
     if sys.platform != "linux":
         yield from (*package_checks, _check_runtime_without_linux())
+        message = "not tested: pods run only in Docker, whose base image may need a download"
+        yield Check("pod", WARNING, message, "pybernetes up --in-docker && pybernetes doctor")
         return
     from .. import status
     from . import host
@@ -70,10 +72,14 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
         fixes = (check.fix for check in host_checks if check.name in ("firewall", "routes"))
         host_fix = next(filter(None, fixes), "")
         yield from cluster.checks(spec, cluster_status, outside, host_fix)
-    elif commands := hints.for_running_clusters("doctor"):
-        yield Check("cluster", OK, f"no pod was tested; for that, run {' or '.join(commands)}")
+        return
+    from . import trial
+
+    if commands := hints.for_running_clusters("doctor"):
+        yield Check("cluster", OK, f"to test a running one, run {' or '.join(commands)}")
     else:
-        yield Check("cluster", OK, "none is running, so no pod was tested")
+        yield Check("cluster", OK, "none is running, so the pod network was not tested")
+    yield trial.check_pod(spec)
 
 
 def _check_runtime(spec: ClusterSpec | None) -> Check:
