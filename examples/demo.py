@@ -19,13 +19,14 @@ from typing import Any
 
 import aiohttp
 import yaml
-from demo_api import Api
+from demo_api import Api, DemoError
+from demo_diagnosis import Diagnosis, Stuck
 
 from pybernetes.cluster import control, fault_record, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.contracts.node_faults import Kind
-from pybernetes.machinery.errors import Unavailable
+from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.operations import faults, node_faults
 from pybernetes.operations.machines import store_members
@@ -41,6 +42,7 @@ ENTRIES_PER_STEP = 10
 """Entries written before the store's leader is killed, around the kill, and after it."""
 COLUMNS = 100
 INDENT = "   "
+EXPECTED_ERRORS = (DemoError, ClusterError, ApiError, aiohttp.ClientError, OSError)
 
 _step_numbers = itertools.count(1)
 
@@ -196,7 +198,7 @@ def wait_restarted(spec: ClusterSpec, name: str, killed_pid: int) -> None:
         process = next(process for process in status["processes"] if process["name"] == name)
         if process["state"] == "ready" and process["pid"] != killed_pid:
             return
-    raise SystemExit(f"the cluster stopped before {name} was restarted")
+    raise DemoError(f"the cluster stopped before {name} was restarted")
 
 
 async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
@@ -229,7 +231,7 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
     lost_from_guestbook = signed - set(await read_entries(url))
     lost_from_store = waits_s.keys() - await api.take_records()
     if lost := lost_from_guestbook | lost_from_store:
-        raise SystemExit(f"acknowledged entries were lost: {', '.join(sorted(lost))}")
+        raise DemoError(f"acknowledged entries were lost: {', '.join(sorted(lost))}")
     report(
         f"No acknowledged entry was lost: {len(signed)} in the guestbook,"
         f" {len(waits_s)} in the store."
@@ -263,7 +265,7 @@ async def delete_database_pod(api: Api, url: str, restriction: Restriction | Non
     await api.replace_pod("guestbook-db-0")
     await wait_until_reachable(url)
     if lost := set(before) - set(await read_entries(url)):
-        raise SystemExit(f"the database has lost entries: {', '.join(sorted(lost))}")
+        raise DemoError(f"the database has lost entries: {', '.join(sorted(lost))}")
     report(f"The new pod has the same volume, with every entry ({len(before)} in all).")
 
 
@@ -318,26 +320,58 @@ async def cut_power(api: Api, url: str, spec: ClusterSpec, node: str) -> None:
     report(f"`pybernetes node heal` has booted {node}, and it is Ready again.")
 
 
-async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
+async def run_steps(
+    api: Api, diagnosis: Diagnosis, spec: ClusterSpec | None, restriction: Restriction | None
+) -> None:
     """Run the demo. `restriction` says why this host cannot mount volumes; None if it can."""
+    if spec and spec.runtime == "fake":
+        raise DemoError("the runtime `fake` starts no programs; choose another with --runtime")
     manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
     if restriction:
         manifests = [without_volumes(manifest) for manifest in manifests]
-    spec = local_cluster(kubeconfig)
-    async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
-        url = await deploy(api, manifests)
-        pod = await show_load_balancing(url)
-        await delete_web_pod(api, url, pod)
-        await release_broken_version(api, url, manifests[-1])
-        await show_store_failover(api, url, spec)
-        await delete_database_pod(api, url, restriction)
-        await show_power_cut(api, url, spec)
-        print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
-        if urls := await api.ingress_urls():
-            print("Open it in a browser, through its Ingress:", " or ".join(urls))
+    url = await diagnosis.watch(deploy(api, manifests))
+    pod = await show_load_balancing(url)
+    await diagnosis.watch(delete_web_pod(api, url, pod))
+    await release_broken_version(api, url, manifests[-1])
+    await show_store_failover(api, url, spec)
+    await diagnosis.watch(delete_database_pod(api, url, restriction))
+    await show_power_cut(api, url, spec)
+    print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
+    if urls := await api.ingress_urls():
+        print("Open it in a browser, through its Ingress:", " or ".join(urls))
+
+
+def first_error(error: Exception) -> Exception:
+    """Return the error itself, or the first in a group of errors."""
+    return first_error(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
+
+
+async def main(kubeconfig: Path, restriction: Restriction | None) -> str:
+    """Run the demo; return why it failed, or an empty string."""
+    diagnosis = None
+    deadline = asyncio.timeout(TIMEOUT_S)
+    try:
+        spec = local_cluster(kubeconfig)
+        async with Api(kubeconfig) as api, deadline:
+            diagnosis = Diagnosis(kubeconfig, spec)
+            await run_steps(api, diagnosis, spec, restriction)
+        return ""
+    except* EXPECTED_ERRORS as errors:
+        error = first_error(errors)
+    if isinstance(error, Stuck):
+        return f"this step cannot finish.\n\n{error}"
+    cause = f"it did not finish within {TIMEOUT_S} s" if deadline.expired() else str(error)
+    explanation = await diagnosis.explain() if diagnosis else ""
+    return f"{cause}\n\n{explanation}".rstrip()
 
 
 if __name__ == "__main__":
     default = Path.home() / ".pybernetes" / "kubeconfig"
     kubeconfig_path = sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)
-    asyncio.run(main(Path(kubeconfig_path), None if is_traced() else namespace_restriction()))
+    host_restriction = None if is_traced() else namespace_restriction()
+    try:
+        failure = asyncio.run(main(Path(kubeconfig_path), host_restriction))
+    except KeyboardInterrupt:
+        failure = "it was interrupted"
+    if failure:
+        sys.exit(f"\nThe demo has stopped: {failure}")

@@ -19,19 +19,27 @@ LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
 """The annotation that maps the Ingress controller's ports to those of localhost: `80=8080,...`."""
 
 
+class DemoError(Exception):
+    """The demo cannot go on. The message says why."""
+
+
 class Api:
     """The Kubernetes API of a kubeconfig's cluster."""
 
     def __init__(self, kubeconfig: Path) -> None:
-        config = yaml.safe_load(kubeconfig.read_text())
-        cluster = config["clusters"][0]["cluster"]
-        user = config["users"][0]["user"]
-        self.server = cluster["server"]
-        ca_pem = b64decode(cluster["certificate-authority-data"]).decode()
+        try:
+            config = yaml.safe_load(kubeconfig.read_text())
+            cluster = config["clusters"][0]["cluster"]
+            user = config["users"][0]["user"]
+            self.server = cluster["server"]
+            ca_pem = b64decode(cluster["certificate-authority-data"]).decode()
+            certificate = b64decode(user["client-certificate-data"])
+            key = b64decode(user["client-key-data"])
+        except (LookupError, TypeError, ValueError, yaml.YAMLError) as error:
+            raise DemoError(f"{kubeconfig} is no kubeconfig with a client certificate") from error
         self.tls = ssl.create_default_context(cadata=ca_pem)
         with tempfile.NamedTemporaryFile() as pem:
-            pem.write(b64decode(user["client-certificate-data"]))
-            pem.write(b64decode(user["client-key-data"]))
+            pem.write(certificate + key)
             pem.flush()
             self.tls.load_cert_chain(pem.name)
 
@@ -49,6 +57,7 @@ class Api:
         query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
         no_timeout = aiohttp.ClientTimeout(total=None)
         async with self.http.get(path, params=query, timeout=no_timeout) as response:
+            await raise_on_error(response)
             yield response.content
 
     async def apply(self, manifest: dict[str, Any]) -> str:
@@ -58,7 +67,7 @@ class Api:
         path = f"{group}/namespaces/{NAMESPACE}/{plural}"
         async with self.http.post(path, json=manifest) as response:
             if response.status != HTTPStatus.CONFLICT:
-                await exit_on_error(response)
+                await raise_on_error(response)
                 return "created"
         headers = {"Content-Type": "application/merge-patch+json"}
         body = json.dumps(manifest)
@@ -66,13 +75,13 @@ class Api:
         async with self.http.patch(f"{path}/{name}", data=body, headers=headers) as response:
             is_invalid = response.status == HTTPStatus.UNPROCESSABLE_ENTITY
             if not (is_invalid and manifest["kind"] == "StatefulSet"):
-                await exit_on_error(response)
+                await raise_on_error(response)
                 return "configured"
         # An earlier run could not use volumes, and volumeClaimTemplates are immutable.
         async with self.http.delete(f"{path}/{name}") as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
         async with self.http.post(path, json=manifest) as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
             return "replaced"
 
     async def wait_for_rollout(self, kind: str, name: str) -> None:
@@ -88,6 +97,7 @@ class Api:
                 counts = {status.get(field) for field in fields}
                 if is_observed and counts == {spec["replicas"]}:
                     return
+        raise DemoError(f"the watch ended before the rollout of {kind}/{name}")
 
     async def wait_for_rollback(self, name: str) -> str:
         """Return the reason once a Deployment's template has been restored."""
@@ -97,7 +107,7 @@ class Api:
                 for condition in json.loads(line)["object"]["status"]["conditions"]:
                     if (condition["type"], condition["reason"]) == ("Stalled", "RolledBack"):
                         return str(condition["message"])
-        raise SystemExit("the watch ended before the rollback")
+        raise DemoError("the watch ended before the rollback")
 
     async def replace_pod(self, name: str) -> None:
         """Delete a StatefulSet's pod, and return once its successor is ready."""
@@ -109,12 +119,13 @@ class Api:
                 pod = json.loads(line)["object"]
                 if pod["metadata"]["uid"] != old_uid and _is_ready(pod):
                     return
+        raise DemoError(f"the watch ended before pod/{name} was replaced")
 
     async def nodes_of(self, app: str) -> list[str]:
         """Return the node of each of an application's pods, except those that are being deleted."""
         path = f"/api/v1/namespaces/{NAMESPACE}/pods"
         async with self.http.get(path, params={"labelSelector": f"app={app}"}) as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
             pods = json.loads(await response.text())["items"]
         staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
         return [pod["spec"].get("nodeName", "") for pod in staying]
@@ -123,7 +134,7 @@ class Api:
         """Return the nodes on which pods of other applications are to run."""
         params = {"fieldSelector": "status.phase!=Succeeded,status.phase!=Failed"}
         async with self.http.get("/api/v1/pods", params=params) as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
             pods = json.loads(await response.text())["items"]
         return {
             pod["spec"].get("nodeName", "")
@@ -138,11 +149,12 @@ class Api:
             async for line in events:
                 if _is_ready(json.loads(line)["object"]) == is_ready:
                     return
+        raise DemoError(f"the watch ended before node/{name} changed")
 
     async def node_address(self, name: str) -> str:
         """Return a node's InternalIP; 127.0.0.1 may lead to another cluster's Service."""
         async with self.http.get(f"/api/v1/nodes/{name}") as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
             addresses = json.loads(await response.text())["status"]["addresses"]
         address: str = next(
             entry["address"] for entry in addresses if entry["type"] == "InternalIP"
@@ -155,7 +167,7 @@ class Api:
         async with self.http.get(path) as response:
             if response.status == 404:
                 return []
-            await exit_on_error(response)
+            await raise_on_error(response)
             annotations = json.loads(await response.text())["metadata"]["annotations"]
         urls = []
         for mapping in filter(None, annotations[LOCALHOST_PORTS].split(",")):
@@ -171,23 +183,23 @@ class Api:
         async with self.http.post(CONFIGMAPS, json={"metadata": metadata}) as response:
             if response.status >= 500:  # the store's leader died with this write in flight
                 return False
-            await exit_on_error(response)
+            await raise_on_error(response)
             return True
 
     async def take_records(self) -> set[str]:
         """Delete the entries' ConfigMaps; return those that existed."""
         query = {"labelSelector": "app=guestbook-entry"}
         async with self.http.get(CONFIGMAPS, params=query) as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
             items = json.loads(await response.text())["items"]
         async with self.http.delete(CONFIGMAPS, params=query) as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
         return {item["metadata"]["name"] for item in items}
 
     async def delete_pod(self, name: str) -> None:
         """Delete a pod, as `kubectl delete pod` does."""
         async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
-            await exit_on_error(response)
+            await raise_on_error(response)
 
 
 def _is_ready(resource: dict[str, Any]) -> bool:
@@ -197,7 +209,7 @@ def _is_ready(resource: dict[str, Any]) -> bool:
     )
 
 
-async def exit_on_error(response: aiohttp.ClientResponse) -> None:
-    """Exit with the server's message if the response is an error."""
+async def raise_on_error(response: aiohttp.ClientResponse) -> None:
+    """Raise DemoError with the server's message if the response is an error."""
     if response.status >= 400:
-        raise SystemExit(f"{response.method} {response.url.path}: {await response.text()}")
+        raise DemoError(f"{response.method} {response.url.path}: {await response.text()}")
