@@ -16,7 +16,7 @@ DEMO = (sys.executable, ROOT / "examples/demo.py")
     ("flags", "cause"),
     [
         (("--runtime=process", "--images=always"), 'cannot pull image "python:3.11-slim"'),
-        (("--runtime=process", "--node-cpu=5m"), "cannot be scheduled"),
+        (("--runtime=process", "--node-cpu=10m"), "cannot be scheduled"),
         (("--runtime=fake",), "starts no programs"),
     ],
 )
