@@ -72,6 +72,8 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
     pipes = create_pipes(spec)
     descriptors |= pipes.shim_ends
     started_at = now()
+    # The next step may enter a user namespace, from which a /proc with `hidepid` hides the shim.
+    shim_started = start_time(shim_pid) or ""
     pid, to_child = _fork_first_process(spec, pipes.container_ends)
     descriptors["first process"] = to_child.detach()
     if spec.mode == PLAIN:  # neither a PID namespace nor a tracer ends its other processes
@@ -80,7 +82,7 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
         started_at=started_at,
         pid=pid,
         shim=shim_pid,
-        shim_started=start_time(shim_pid) or "",
+        shim_started=shim_started,
         boot=boot,
     )
     records.record_start(directory, started, is_durable=spec.runs_once)

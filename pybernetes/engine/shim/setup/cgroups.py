@@ -33,7 +33,8 @@ def join(spec: Spec, container_pid: int | None) -> None:
 
 def set_oom_score(score: int, pid: int | str = "self") -> None:
     """Set oom_score_adj. Without CAP_SYS_RESOURCE it cannot be lowered, and stays as it is."""
-    with suppress(PermissionError), open(f"/proc/{pid}/oom_score_adj", "w") as file:
+    path = f"/proc/{pid}/oom_score_adj"  # `hidepid` hides it from another user namespace
+    with suppress(PermissionError, FileNotFoundError), open(path, "w") as file:
         file.write(str(score))
 
 

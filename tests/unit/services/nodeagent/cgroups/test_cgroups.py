@@ -161,6 +161,12 @@ def test_cgroup_version_is_detected_from_mountinfo() -> None:
         find(mountinfo.parse(b"22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"))
 
 
+def test_cgroups_that_other_programs_mount_are_not_used() -> None:
+    paths = ("/run/before", "/sys/fs/cgroup", "/sys/fs/cgroup/part", "/run/after")
+    hierarchy = find(mountinfo.Mounted(path, "cgroup2") for path in paths)
+    assert hierarchy.procs_files("/a") == ["/sys/fs/cgroup/a/cgroup.procs"]
+
+
 def test_v2_enables_and_configures_only_available_controllers(tmp_path: Path) -> None:
     """Regular files stand in for cgroupfs, with two controllers available at the root."""
     (tmp_path / "cgroup.controllers").write_text("cpu memory rdma\n")

@@ -1,5 +1,6 @@
 """The node's /var/log/pods and /var/log/containers."""
 
+import os
 from pathlib import Path
 
 from pybernetes.api.meta_v1 import ObjectMeta
@@ -71,3 +72,18 @@ def test_only_kubelet_host_paths_map_to_the_node_data_directory(tmp_path: Path) 
     assert {
         path: paths.prepare_host_path(Host("v", path, ""), tmp_path) for path in expected
     } == expected
+
+
+def test_group_can_read_every_log_file_under_any_umask(tmp_path: Path) -> None:
+    previous_umask = os.umask(0o077)
+    try:
+        log = start_log(tmp_path)
+        log.feed("stdout", b"x" * 100 + b"\n")
+        log.file.close()
+    finally:
+        os.umask(previous_umask)
+    [link] = container_links(tmp_path)
+    files = (link, tmp_path / "u1-0.1")
+    directories = (link.parent, *link.resolve().parents[:4])
+    assert {file.stat().st_mode & 0o777 for file in files} == {0o640}
+    assert {directory.stat().st_mode & 0o777 for directory in directories} == {0o755}
