@@ -30,7 +30,7 @@ def find(data_dir: Path) -> Iterator[Remain]:
 
 def _all_roots() -> set[str]:
     """Return the names of the root cgroups of this user's nodes, in any hierarchy."""
-    roots = set()
+    roots: set[str] = set()
     for mounted in mounting.below("/sys/fs/cgroup"):
         if mounted.type not in ("cgroup", "cgroup2") or not os.access(mounted.path, os.W_OK):
             continue

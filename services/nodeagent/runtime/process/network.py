@@ -189,13 +189,6 @@ def is_joined(interface: str) -> bool:
         return links.is_up(interface)
 
 
-def is_port_of(bridge: str, interface: str) -> bool:
-    """Return whether a link is on a bridge. A link outlasts the bridge that it was on."""
-    with Netlink() as links:
-        index = links.index(bridge)
-        return index is not None and interface in _ports_of(links, index)
-
-
 def interface_of(uid: str) -> str:
     """Return the name of a pod's interface on the bridge; at most 15 characters."""
     return INTERFACE_PREFIX + hashlib.sha256(uid.encode()).hexdigest()[:11]

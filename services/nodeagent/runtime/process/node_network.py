@@ -95,7 +95,7 @@ class NodeNetwork:
             return False
         if self._holder is not None:
             return True
-        is_on_bridge = network.is_port_of(self._config.bridge, self._interface)
+        is_on_bridge = self._interface in network.ports_of(self._config.bridge)
         return is_on_bridge and network.is_joined(self._interface)
 
     def remove(self) -> None:

@@ -23,6 +23,6 @@ def test_a_node_rejoins_a_bridge_that_was_deleted(tmp_path: Path):
             with Netlink() as links:
                 links.remove_link(socket.if_nametoindex(BRIDGE))
             node.ensure()
-            assert network.is_port_of(BRIDGE, network.interface_of(f"{BRIDGE}/{config.node_ip}"))
+            assert network.ports_of(BRIDGE) == [network.interface_of(f"{BRIDGE}/{config.node_ip}")]
         finally:
             node.remove()
