@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import zlib
 from pathlib import Path
 
 import pytest
@@ -34,8 +35,11 @@ def trials(home: Path) -> list[Path]:
     return list(home.glob(".pybernetes-doctor-*"))
 
 
-def contents(directory: Path) -> dict[Path, bytes]:
-    return {file: file.read_bytes() for file in directory.rglob("*") if file.is_file()}
+def contents(home: Path) -> dict[Path, int]:
+    """Return each file's checksum. Any command may cache the bytecode of a read-only checkout."""
+    bytecode = home / ".cache/pybernetes/bytecode"
+    files = (file for file in home.rglob("*") if file.is_file() and bytecode not in file.parents)
+    return {file: zlib.crc32(file.read_bytes()) for file in files}
 
 
 @pytest.mark.parametrize(
