@@ -16,6 +16,7 @@ _DIGITS_MAX = 20
 class Stat(NamedTuple):
     """The fields of /proc/PID/stat that Pybernetes uses."""
 
+    name: str
     state: str
     """A letter such as R (running), S (sleeping), T (stopped) or Z (zombie)."""
     parent: int
@@ -48,8 +49,9 @@ class CpuStat(NamedTuple):
 
 def parse_stat(text: str) -> Stat | None:
     """Parse `PID (NAME) STATE ...`; None for the empty file of a process that has just exited."""
+    pid_and_name, _, after_name = text.rpartition(")")
     # proc(5) numbers the fields from 1, and the state is the third.
-    fields = dict(enumerate(text.rpartition(")")[2].split(), start=3))
+    fields = dict(enumerate(after_name.split(), start=3))
     if not fields:
         return None
 
@@ -57,6 +59,7 @@ def parse_stat(text: str) -> Stat | None:
         return int(fields.get(position, 0))
 
     return Stat(
+        name=pid_and_name.partition("(")[2],
         state=fields[3],
         parent=number(4),
         cpu_ticks=number(14) + number(15),

@@ -50,7 +50,7 @@ def arguments_of(pid: int) -> list[str]:
 def user_of(pid: int) -> int | None:
     """Return the real user ID of a process; None if it has exited."""
     if IS_LINUX:
-        _, _, ids = (pids.read_proc_file(pid, "status") or "").partition("\nUid:")
+        ids = pids.read_status(pid).get("Uid")
         return int(ids.split()[0]) if ids else None
     import psutil
 
@@ -70,12 +70,8 @@ def _entry_of(pid: int) -> Entry | None:
     if started is None:
         return None
     if IS_LINUX:
-        # The format is `PID (NAME) STATE PARENT ...`, and NAME may contain anything.
-        pid_and_name, _, fields = (pids.read_proc_file(pid, "stat") or "").rpartition(")")
-        if not fields:
-            return None
-        _state, parent, *_ = fields.split()
-        return Entry(pid_and_name.partition("(")[2], int(parent), started)
+        stat = pids.read_stat(pid)
+        return None if stat is None else Entry(stat.name, stat.parent, started)
     import psutil
 
     try:

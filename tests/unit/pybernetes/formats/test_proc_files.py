@@ -8,7 +8,7 @@ from tests.support import host_files
 @pytest.mark.parametrize("name", ["sh", "a) Z (c", "\n\udcff) 1 2", ""])
 def test_stat_is_parsed_with_any_process_name(name):
     stat = proc_files.parse_stat(f"42 ({name}) S 7 42 42 0 -1 0 1 2 3 4 100 20 3 1 20 0 1 0 12345")
-    assert stat[:5] == ("S", 7, 120, 4, 12345)
+    assert stat[:6] == (name, "S", 7, 120, 4, 12345)
 
 
 def test_a_process_that_has_exited_has_no_stat():
