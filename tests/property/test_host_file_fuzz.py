@@ -24,7 +24,7 @@ PIECES = (
 
 
 def mounts(text: str) -> object:
-    known_ids = range(71, 82)
+    known_ids = range(71, 83)
     return [mount for mount in mountinfo.parse(os.fsencode(text)) if mount.id in known_ids]
 
 

@@ -16,6 +16,8 @@ MOUNTINFO = {
     "LXC": b"75 20 0:93 / /var/lib/lxcfs rw,nosuid master:8 - fuse.lxcfs lxcfs rw,allow_other",
     # NixOS/nix#9705
     "NixOS": b"76 20 8:1 /nix/store /nix/store ro,relatime,idmapped - ext4 /dev/sda1 rw",
+    # kiwix/kiwix-android#1663: cgroups are mounted outside /sys.
+    "Android": b"82 20 0:97 / /dev/cpuctl rw,relatime master:5 - cgroup none rw,cpu",
     # Seen in runsc: an empty field follows the options.
     "gVisor": b"77 20 0:94 / /sys rw  - sysfs none rw,dentry_cache_limit=1000",
     # The kernel prints these for `mount ""`, `ip netns add`, and a deleted source.

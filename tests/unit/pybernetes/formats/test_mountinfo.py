@@ -21,6 +21,7 @@ def test_the_mounts_of_real_hosts_are_parsed():
         ("/tank/home", "zfs", "tank/home"),
         ("/var/lib/lxcfs", "fuse.lxcfs", "lxcfs"),
         ("/nix/store", "ext4", "/dev/sda1"),
+        ("/dev/cpuctl", "cgroup", "none"),
         ("/sys", "sysfs", "none"),
         ("/run/empty", "tmpfs", ""),
         ("/run/netns/a", "nsfs", "nsfs"),

@@ -3,6 +3,7 @@
 from ipaddress import IPv4Network
 
 from pybernetes.services.proxy.core.host_address import in_hosts_file, of_nodes
+from tests.support.host_files import HOSTS
 from pybernetes.services.proxy.core.nodes import NodeInfo
 
 
@@ -11,6 +12,10 @@ def test_the_hosts_file_counts_unless_it_names_loopback_or_ipv6() -> None:
     useless += "192.0.2.1 other # host.docker.internal\nhost.docker.internal\n"
     assert in_hosts_file(useless) == ""
     assert in_hosts_file(f"{useless}172.17.0.1\tother host.docker.internal\r\n") == "172.17.0.1"
+
+
+def test_the_byte_order_mark_in_the_hosts_file_of_wsl_is_skipped():
+    assert in_hosts_file(HOSTS) == "192.0.2.7"
 
 
 def test_the_first_node_of_this_machine_stands_for_the_host() -> None:
