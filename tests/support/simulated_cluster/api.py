@@ -135,5 +135,8 @@ class _Call:
     def __aiter__(self) -> AsyncIterator[pb.WatchEvent]:
         return self._events
 
+    async def initial_metadata(self) -> None:
+        """The watch is open at once."""
+
     def cancel(self) -> None:
         """The watch ends with the task that reads it."""
