@@ -33,10 +33,14 @@ def describe(volumes: Sequence[PersistentVolume]) -> Iterator[str]:
     if volumes:
         yield "No other node has these volumes, so pods that use them stay Pending:"
     for volume in volumes:
-        claim = volume.spec.claim_ref
-        is_bound = claim is not None and volume.status.phase == "Bound"
-        use = f"PVC {claim.namespace}/{claim.name}" if claim and is_bound else volume.status.phase
-        yield f"  {volume.metadata.name} ({use})"
+        yield f"  {volume.metadata.name} ({_claim_or_phase(volume)})"
+
+
+def _claim_or_phase(volume: PersistentVolume) -> str:
+    claim = volume.spec.claim_ref
+    if claim is None or volume.status.phase != "Bound":
+        return volume.status.phase
+    return f"PVC {claim.namespace}/{claim.name}"
 
 
 def _is_pinned_to(volume: PersistentVolume, node: Node) -> bool:

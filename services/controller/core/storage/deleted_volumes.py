@@ -49,11 +49,10 @@ def reconcile_volume(
 ) -> Iterator[Action]:
     """Let a deleted PV go if its node is gone, and keep a record only of data to delete."""
     meta = pv.metadata
-    is_recorded = records is not None and meta.name in records.data
     is_abandoned = not has_node and _awaits_agent(pv)
-    if records is not None and is_recorded and not _has_data_to_delete(pv):
-        yield _forget(records, meta.name)  # the PV exists again, or its policy has changed
-    elif is_abandoned and not is_recorded and _has_data_to_delete(pv):
+    if not _has_data_to_delete(pv):
+        yield from _forget_rescued(records, pv)
+    elif is_abandoned:
         yield from _record(records, pv)
     # The finalizer goes last, so that a crash cannot lose the record.
     if is_abandoned:
@@ -66,7 +65,7 @@ def reconcile_returned(observed: Returned) -> Iterator[Action]:
     name = observed.name
     if observed.records.data.get(name) != observed.node.metadata.name:
         return
-    if not any(_uses_directory(pv, name) for pv in observed.volumes):
+    if not any(name in _directory_names(pv) for pv in observed.volumes):
         yield Create(PersistentVolume, _released_pv(name, observed.node))
     yield _forget(observed.records, name)
 
@@ -86,13 +85,15 @@ def _has_data_to_delete(pv: PersistentVolume) -> bool:
     return (
         _awaits_agent(pv)
         and pv.spec.persistent_volume_reclaim_policy == "Delete"
+        and pv.spec.local is not None
         and _path_of(pv).parts[-2:] == (local_volumes.DIRECTORY, pv.metadata.name)
         and not _path_of(pv).is_relative_to(local_volumes.SIMULATED_ROOT)
     )
 
 
-def _uses_directory(pv: PersistentVolume, name: str) -> bool:
-    return pv.metadata.name == name or name in _path_of(pv).parts
+def _directory_names(pv: PersistentVolume) -> tuple[str, ...]:
+    """Return the names of the directories in which a PV may have files."""
+    return (pv.metadata.name, *_path_of(pv).parts)
 
 
 def _path_of(pv: PersistentVolume) -> PurePosixPath:
@@ -104,8 +105,16 @@ def _record(records: Records | None, pv: PersistentVolume) -> Iterator[Action]:
     data = {pv.metadata.name: pv.metadata.labels[local_volumes.NODE]}
     if records is None:
         yield Create(Records, {"metadata": {"name": NAME, "namespace": NAMESPACE}, "data": data})
-    elif len(records.data) < RECORDS_MAX:
-        yield Patch(records, {"data": data}, is_versioned=False)  # each key has one writer
+    elif pv.metadata.name not in records.data and len(records.data) < RECORDS_MAX:
+        yield Patch(records, {"data": data}, is_versioned=False)  # the other keys do not matter
+
+
+def _forget_rescued(records: Records | None, pv: PersistentVolume) -> Iterator[Action]:
+    """Drop the record of files that have a PV again, or whose PV's policy has changed."""
+    if records is None:
+        return
+    for name in sorted(records.data.keys() & _directory_names(pv)):
+        yield _forget(records, name)
 
 
 def _forget(records: Records, name: str) -> Action:

@@ -127,8 +127,10 @@ def _follow_records(
     """Enqueue a deleted PV when its record appears, and when its node returns."""
 
     def records_changed(old: ConfigMap | None, new: ConfigMap | None) -> None:
+        if new is None:
+            return
         known = old.data if old else {}
-        for name in new.data if new else ():
+        for name in new.data:
             if name not in known:
                 enqueue(("", name))
 

@@ -7,6 +7,7 @@ from pybernetes.api.core_v1 import PersistentVolume as Pv
 from pybernetes.api.core_v1 import PersistentVolumeClaim as Pvc
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.contracts.local_volumes import FINALIZER, NODE, PROVISIONER, ROOT, SIMULATED_ROOT
+from pybernetes.rules.volumes import PROVISIONED_BY
 from pybernetes.services.controller.core.storage import deleted_volumes
 from tests.support.simulated_cluster.manifests import claim, ready
 
@@ -79,6 +80,33 @@ def test_a_new_pv_for_the_files_saves_them_although_the_cache_lacks_it(cluster, 
     (pv,) = cluster.all(Pv)
     assert (pv.metadata.name, pv.metadata.deletion_timestamp) == (rescue, None)
     assert records(cluster) == {}
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("has_same_name", [False, True])
+def test_rescued_files_stay_after_their_retained_pv_is_deleted(cluster, has_same_name):
+    name = strand(cluster)
+    cluster.delete(Pvc, "data")
+    cluster.wait(2)
+    rescue = name if has_same_name else "rescue"
+    spec = {"local": {"path": f"{DISK}/{name}"}, "persistentVolumeReclaimPolicy": "Retain"}
+    cluster.put(Pv, rescue, spec=spec)
+    cluster.wait(2)
+    cluster.delete(Pv, rescue)
+    add_node(cluster)
+    assert (cluster.all(Pv), records(cluster)) == ([], {})
+
+
+@pytest.mark.sampled
+def test_a_host_path_that_no_agent_would_remove_leaves_no_record(cluster):
+    spec = {"hostPath": {"path": f"{DISK}/old"}, "persistentVolumeReclaimPolicy": "Delete"}
+    annotations = {PROVISIONED_BY: PROVISIONER}
+    cluster.put(
+        Pv, "old", labels={NODE: "a"}, annotations=annotations, finalizers=[FINALIZER], spec=spec
+    )
+    cluster.delete(Pv, "old")
+    cluster.wait(2)
+    assert (cluster.all(Pv), records(cluster)) == ([], {})
 
 
 @pytest.mark.core
