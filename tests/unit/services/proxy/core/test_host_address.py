@@ -3,8 +3,8 @@
 from ipaddress import IPv4Network
 
 from pybernetes.services.proxy.core.host_address import in_hosts_file, of_nodes
-from tests.support.host_files import HOSTS
 from pybernetes.services.proxy.core.nodes import NodeInfo
+from tests.support.host_files import HOSTS
 
 
 def test_the_hosts_file_counts_unless_it_names_loopback_or_ipv6() -> None:
