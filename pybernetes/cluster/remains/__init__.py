@@ -53,13 +53,6 @@ def remove(data_dir: Path, *, keeps_containers: bool = False) -> None:
     found = processes.kill_all(data_dir)
     failures = [f"{processes.describe(process)}: it cannot be killed" for process in found.own]
     failures += _remove_resources(data_dir, found, keeps_containers=keeps_containers)
-    if IS_LINUX and not (keeps_containers or found.has_twin or failures):
-        from . import engines
-
-        try:
-            engines.remove_stopped(ClusterSpec(data_dir=data_dir))
-        except OSError as error:
-            failures.append(f"stopped containers: {error}")
     if failures:
         raise ClusterError("\n  ".join((f"cannot remove all remains of {data_dir}:", *failures)))
 

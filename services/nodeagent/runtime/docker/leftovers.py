@@ -2,20 +2,20 @@
 
 import aiohttp
 
+from ..detect import START_TIMEOUT_S
 from .containers import remove_container
 from .detection import require_engine
 from .engine import CONFLICT, NOT_FOUND, Docker, DockerError, connect, find, remove_network
 from .trees import CLUSTER
 
 
-async def remove(bridge: str, address: str, timeout_s: float, *, keeps_containers: bool) -> None:
+async def remove(bridge: str, address: str, *, keeps_containers: bool) -> None:
     """Kill or remove the containers of the cluster with this bridge, and remove its network.
 
-    An empty `address` is that of the user's engine. Raises UnusableEngine, which is a
-    ConnectionError, if the engine does not respond within `timeout_s`; and OSError.
+    Raises ConnectionError if the engine does not respond, and OSError.
     """
     async with connect(address) as docker:
-        await require_engine(docker, timeout_s)
+        await require_engine(docker, START_TIMEOUT_S)
         try:
             for entry in await find(docker, {CLUSTER: bridge}):
                 if keeps_containers:
