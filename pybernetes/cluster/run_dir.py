@@ -18,12 +18,9 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from pybernetes.linux.pids import command_lines, exit_descriptor, start_time
+from pybernetes.linux.pids import exit_descriptor, start_time
 
 from .errors import ClusterError
-
-SUPERVISE = "pybernetes supervise --data-dir "
-"""The prefix of a supervisor's command line; its data directory follows."""
 
 LINE_BYTES = 32
 """The fixed size of a pid file."""
@@ -199,16 +196,6 @@ def discard_pods(run: Path) -> None:
     """
     with suppress(OSError):  # without the marker, as on a full disk, the pods are stopped and kept
         (run / DISCARD_PODS).touch()
-
-
-def supervised() -> set[Path]:
-    """Return the data directories of all supervisors on this machine."""
-    data_dirs = set()
-    for command in command_lines():
-        if SUPERVISE in command:
-            _, _, data_dir = command.partition(SUPERVISE)
-            data_dirs.add(Path(data_dir.strip()))
-    return data_dirs
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:

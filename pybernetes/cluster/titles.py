@@ -12,13 +12,17 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from .run_dir import SUPERVISE
-
 SUPERVISOR: Final = "pybernetes"
 """The program of a supervisor."""
 HOLDER: Final = "pybernetes-network"
 """The program of a rootless cluster's holder. Its argument is the host's network namespace."""
+_SUPERVISE: Final = "pybernetes supervise --data-dir "
 _TITLE: Final = re.compile(r'(pybernetes-[a-z-]+) ("/(?:[^"\\]|\\.)*") ?(.*)', re.DOTALL)
+_OLD_TITLES: Final = (
+    re.compile(rf"({HOLDER}) (/.*)"),
+    re.compile(r"(pybernetes-[a-z-]+) --.* --tls-ca=(/.*?)/pki(?:/etcd)?/ca\.crt --tls-cert=.*"),
+)
+"""The titles of release 0.5.0 and earlier. A holder keeps running through an upgrade."""
 
 
 class Title(NamedTuple):
@@ -29,6 +33,11 @@ class Title(NamedTuple):
     arguments: str = ""
 
 
+def of_supervisor(data_dir: Path) -> str:
+    """Return the title of a cluster's supervisor."""
+    return f"{_SUPERVISE}{data_dir}"
+
+
 def of(program: str, data_dir: Path, arguments: Iterable[str] = ()) -> str:
     """Return the title of any process of a cluster but its supervisor."""
     quoted_dir = json.dumps(str(data_dir), ensure_ascii=False)
@@ -37,8 +46,11 @@ def of(program: str, data_dir: Path, arguments: Iterable[str] = ()) -> str:
 
 def parse(text: str) -> Title | None:
     """Return what a title says; None if it is not one of ours."""
-    if text.startswith(f"{SUPERVISE}/"):
-        return Title(SUPERVISOR, Path(text.removeprefix(SUPERVISE)))
+    if text.startswith(f"{_SUPERVISE}/"):
+        return Title(SUPERVISOR, Path(text.removeprefix(_SUPERVISE)))
+    for pattern in _OLD_TITLES:
+        if match := pattern.fullmatch(text):
+            return Title(match[1], Path(match[2]))
     match = _TITLE.fullmatch(text)
     if match is None:
         return None

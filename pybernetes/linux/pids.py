@@ -7,7 +7,6 @@ import errno
 import os
 import signal
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, Literal
 
@@ -93,18 +92,6 @@ def _identity_and_state(pid: int) -> tuple[str | None, str]:
     # result changes when the clock is set.
     identity = None if state == "Z" else str(hash(process))
     return identity, state
-
-
-def command_lines() -> Iterator[str]:
-    """Yield the command line of each process, with spaces between its arguments."""
-    if IS_LINUX:
-        for pid in filter(str.isdecimal, os.listdir("/proc")):
-            yield (read_proc_file(int(pid), "cmdline") or "").replace("\0", " ")
-    else:
-        import psutil
-
-        for process in psutil.process_iter(["cmdline"]):
-            yield " ".join(process.info["cmdline"] or ())
 
 
 def tree_cpu_ticks(pid: int) -> int:

@@ -17,7 +17,7 @@ from pybernetes.cluster import (
     directory_lock,
     forks,
     programs,
-    run_dir,
+    titles,
 )
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
@@ -39,7 +39,7 @@ def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int
     sockets = [control.listen(spec), *sockets]
     main = partial(_supervise_detached, spec, sockets, owner)
     # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
-    pid = forks.fork(partial(forks.run_as, f"{run_dir.SUPERVISE}{spec.data_dir}", main))
+    pid = forks.fork(partial(forks.run_as, titles.of_supervisor(spec.data_dir), main))
     directory_lock.pass_on(spec.data_dir)
     for sock in sockets:  # the supervisor has inherited its own copies
         sock.close()
@@ -69,7 +69,7 @@ def supervise(
     also stops when the process `owner` exits.
     """
     # First, so that `remains` also finds the fork that issues the certificates.
-    set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
+    set_process_title("pybernetes", titles.of_supervisor(spec.data_dir))
     # The services inherit this variable, which selects their implementation of gRPC.
     os.environ[TRANSPORT_VARIABLE] = spec.transport
     try:

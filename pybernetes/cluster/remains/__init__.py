@@ -18,9 +18,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from pybernetes.linux import IS_LINUX
+from pybernetes.linux import IS_LINUX, process_table
 from pybernetes.linux.pids import thread_states
 
+from .. import titles
 from ..errors import ClusterError
 from ..spec import ClusterSpec
 from . import marks, processes
@@ -74,6 +75,12 @@ def has_stopped_shim(data_dir: Path) -> bool:
 def data_directories() -> set[Path]:
     """Return the data directories for which this user has processes."""
     return processes.data_directories()
+
+
+def supervised() -> set[Path]:
+    """Return the data directories of all supervisors on this machine, whoever runs them."""
+    found = map(marks.title_of, process_table.arguments().values())
+    return {title.data_dir for title in found if title and title.program == titles.SUPERVISOR}
 
 
 def _remove_resources(

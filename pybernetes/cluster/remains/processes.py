@@ -41,7 +41,7 @@ class Found(NamedTuple):
     """The processes that name one data directory."""
 
     own: tuple[Process, ...] = ()
-    """Those of the cluster, parents first, but neither the caller nor its ancestors."""
+    """The cluster's processes, parents first, except the caller and its ancestors."""
     is_supervised: bool = False
     has_twin: bool = False
     """Whether this user has another cluster with that path."""
@@ -185,6 +185,7 @@ def _foreign_networks(
     for pid, place in places.items():
         title = marked[pid]
         is_foreign_supervisor = title.program == titles.SUPERVISOR and place.net != here.net
-        is_foreign_holder = title.program == titles.HOLDER and title.arguments != here.net
+        host_network = title.arguments or here.net  # an older release's holder names none
+        is_foreign_holder = title.program == titles.HOLDER and host_network != here.net
         if is_foreign_supervisor or is_foreign_holder:
             yield place.net

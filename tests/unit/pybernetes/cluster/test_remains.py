@@ -12,11 +12,12 @@ import pytest
 
 from pybernetes.cluster import remains, titles
 from pybernetes.cluster.remains.marks import SHIM, title_of
-from pybernetes.cluster.run_dir import SUPERVISE
 from pybernetes.cluster.titles import Title
 from pybernetes.linux import pids, process_table
 from tests.support.waiting import until
 
+SUPERVISE = "pybernetes supervise --data-dir "
+OLD_FLAGS = "--data-dir=/a b/x --tls-ca=/a b/pki/etcd/ca.crt --tls-cert=/a b/pki/etcd/store-1.crt"
 PATHS = ["/data", '/a b" --c', "/ä/\\", "/line\nbreak", os.fsdecode(b"/\xff")]
 SHIM_COMMAND = ["python", "-I", "-S", "/lib/engine/shim/main.py", "run"]
 TITLED = """
@@ -65,6 +66,9 @@ def test_a_title_gives_the_path_back_and_never_a_part_of_it(path):
         ([*SHIM_COMMAND, "/a/clusters/b/nodes/node-2/pods"], Title(SHIM, Path("/a/clusters/b"))),
         ([*SHIM_COMMAND, "/a/images/build"], None),
         (["pybernetes", "supervise", "--data-dir", "/a"], None),
+        ([f"pybernetes-store {OLD_FLAGS}"], Title("pybernetes-store", Path("/a b"))),
+        (["pybernetes-network /a b"], Title("pybernetes-network", Path("/a b"))),
+        (["pybernetes-store", *OLD_FLAGS.split()], None),
         (["grep", f"{SUPERVISE}/a"], None),
         (["tail", "-f", "/a/nodes/node-1/pods/x"], None),
         ([], None),
@@ -92,6 +96,16 @@ def test_a_service_is_killed_with_its_descendants_and_no_neighbour(start, tmp_pa
     all_pids = (service.pid, supervisor.pid, descendant, inherited, neighbour.pid)
     assert [pid for pid in all_pids if pids.start_time(pid)] == [inherited, neighbour.pid]
     assert remains.exist(data_dir) is False
+
+
+def test_the_services_of_an_older_release_are_killed(start, tmp_path):
+    flags = f"--listen=:1 --tls-ca={tmp_path}/pki/ca.crt --tls-cert=x"
+    old_titles = (f"pybernetes-proxy {flags}", f"pybernetes-network {tmp_path}")
+    services = [start(TITLED, title) for title in old_titles]
+    for service in services:
+        service.stdout.readline()
+    remains.remove(tmp_path)
+    assert [service.poll() for service in services] == [-signal.SIGKILL] * 2
 
 
 def test_a_later_process_with_the_same_pid_gets_no_signal(start):
