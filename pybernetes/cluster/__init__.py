@@ -14,15 +14,19 @@ What a cluster is:
 
 Where it is kept:
     data_dirs, current, moves         find a cluster's data directory
+    directory_lock                    lets commands take turns to start, stop or delete it
+    leftover_files                    recognizes a data directory that has lost its cluster.json
     run_dir, launch                   the lock, pid files and launch record of a running cluster
     store_data                        notices that a store member has lost its data
 
 How it runs:
     supervisor, children, control     the loop, the state of its processes, and its status socket
+    status_watchers                   serves the clients of that socket
     preload, forks, programs          import the services once, and run each in a fork
     listeners, log_file               the sockets and logs of the services
     rootless, old_proxy               processes that outlive a supervisor
     autoscaler, added_nodes           add and remove nodes on demand
+    local_nodes                       the nodes of this machine, with their agents' processes
     fault_record, fault_requests      the node faults, and the services that enforce them
     cleanup                           stops the pods, and undoes the changes to the host
     remains, titles                   find and remove what is left, without any file

@@ -1,12 +1,12 @@
 """Undoes the changes that a cluster's node agents and proxy made to the host.
 
-Each of these programs is run once more, with a flag that makes it clean up and exit.
+Each of these programs is run once more, with a flag that makes it clean up and exit. That needs the
+cluster's files, and lets the pods stop gracefully. `remains` then kills and removes what is left.
 
 The supervisor, the parent of a cluster's processes, normally does this when the cluster stops.
 `spec.run` is the directory with the pid files of those processes.
 """
 
-import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -102,10 +102,11 @@ def kill_unrecorded_services(spec: ClusterSpec) -> None:
 
     No supervisor may hold the cluster's lock.
     """
-    recorded_pids = {os.getpid(), *run_dir.running_pids(spec.run).values()}
+    known_pids = set(run_dir.running_pids(spec.run).values())
     # One of them may be a supervisor that has lost its lock file, and restarts the others.
-    while unrecorded_pids := remains.service_pids(spec.data_dir) - recorded_pids:
+    while unrecorded_pids := remains.service_pids(spec.data_dir) - known_pids:
         run_dir.end(unrecorded_pids, grace_s=0)
+        known_pids |= unrecorded_pids  # one that waits for a disk may not have exited
 
 
 def finish_interrupted_sweep(spec: ClusterSpec) -> None:
