@@ -7,7 +7,6 @@ from pybernetes.cluster import (
     data_dirs,
     directory_lock,
     leftover_files,
-    remains,
     run_dir,
     subordinate_data,
 )
@@ -15,7 +14,7 @@ from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
-from pybernetes.operations.down import stop, stop_without_spec
+from pybernetes.operations.down import may_have_cluster, stop, stop_without_spec
 from pybernetes.operations.machines import local
 from pybernetes.operations.purge import purge
 from pybernetes.operations.systemd import service as systemd
@@ -32,14 +31,14 @@ def add_command(commands: Commands) -> None:
 
 def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
-    if not (directory.exists() or remains.exist(directory) or systemd.find(directory)):
-        _down_in_docker_without_files(arguments)
-    else:
+    if may_have_cluster(directory):
         with directory_lock.held(directory):
             if data_dirs.exists(directory):
                 _down_with_spec(arguments)
             else:
                 _down_without_spec(arguments)
+    else:
+        _down_in_docker_without_files(arguments)
     if arguments.purge:
         private_dirs.prune()  # unregisters the directory, also if something else has deleted it
     return 0
@@ -58,7 +57,9 @@ def _down_without_spec(arguments: argparse.Namespace) -> None:
     elif has_leftover_files:
         print(f"The cluster is down. Its cluster.json is missing from {directory}.")
     elif was_running:
-        print(f"The cluster is down. Its files in {directory} had been deleted.")
+        print(f"The cluster is down. Its cluster.json in {directory} was deleted or moved.")
+        if arguments.purge and leftover_files.entries(directory):
+            raise ClusterError(f"{directory} was not deleted, because it may have files of yours")
     else:
         load(directory)  # refuses a directory with other content
         _down_in_docker_without_files(arguments)

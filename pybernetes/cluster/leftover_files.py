@@ -27,7 +27,7 @@ ENTRIES = (
     "kubeconfig.partial",
     "last-backup.json",
     "logs",
-    "machine-*",
+    "machine-servers",
     "machines.json",
     "nodes",
     "pki",
@@ -41,8 +41,6 @@ ENTRIES = (
 
 SIGNATURES = (
     ".hidden-from-pods",
-    "logs/node-[0-9]*.log",
-    "logs/store-[0-9]*.log",
     "nodes/node-[0-9]*/.hidden-from-pods",
     "nodes/node-[0-9]*/*volumes",
     "nodes/node-[0-9]*/pods",
@@ -52,8 +50,13 @@ SIGNATURES = (
 )
 """The patterns of paths that only a data directory has. Most of the ENTRIES are common names."""
 
+LOGS = ("logs/node-[0-9]*.log", "logs/store-[0-9]*.log")
+"""The patterns of logs that are signatures too, unless another program has written them."""
+LOG_HEAD_BYTES = 4096
+
 IRREPLACEABLE = ("pki/ca.key", "pki/*/ca.key", "store-[0-9]*/*")
 """The patterns of the files from which the cluster could be repaired."""
+VOLUMES = "nodes/*/local-volumes/[!.]*"
 
 
 def are_ours(directory: Path) -> bool:
@@ -63,7 +66,9 @@ def are_ours(directory: Path) -> bool:
     own_entries = entries(directory) if directory.is_dir() else []
     if not own_entries or not all(map(_has_our_name, own_entries)):
         return False
-    return _has_any(directory, SIGNATURES) or not any(map(_has_content, own_entries))
+    if _has_any(directory, SIGNATURES) or _has_our_log(directory):
+        return True
+    return not any(map(_has_content, own_entries))
 
 
 def entries(directory: Path) -> list[Path]:
@@ -77,8 +82,12 @@ def is_purged(directory: Path) -> bool:
 
 
 def have_irreplaceable_data(directory: Path) -> bool:
-    """Return whether a CA or the store's data is left, and nobody has asked to delete it."""
-    return not is_purged(directory) and _has_any(directory, IRREPLACEABLE)
+    """Return whether a CA, the store's data or a volume is left that nobody has tried to delete."""
+    if is_purged(directory):
+        return False
+    # A worker has only volumes. Those may be what `rm -rf` has left, but then pki/ is gone.
+    has_kept_volumes = any(directory.glob(VOLUMES)) and (directory / "pki/ca.crt").exists()
+    return has_kept_volumes or _has_any(directory, IRREPLACEABLE)
 
 
 def _has_our_name(entry: Path) -> bool:
@@ -87,6 +96,16 @@ def _has_our_name(entry: Path) -> bool:
 
 def _has_any(directory: Path, patterns: tuple[str, ...]) -> bool:
     return any(any(directory.glob(pattern)) for pattern in patterns)
+
+
+def _has_our_log(directory: Path) -> bool:
+    for pattern in LOGS:
+        for log in filter(Path.is_file, directory.glob(pattern)):
+            with log.open("rb") as file:
+                head = file.read(LOG_HEAD_BYTES)
+            if not head or b"pybernetes" in head:  # each line names its program
+                return True
+    return False
 
 
 def _has_content(path: Path) -> bool:

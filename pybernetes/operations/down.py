@@ -45,6 +45,11 @@ def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
         cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
 
 
+def may_have_cluster(directory: Path) -> bool:
+    """Return whether a directory exists, or the host has anything of a cluster that was there."""
+    return directory.exists() or remains.exist(directory) or systemd.find(directory) is not None
+
+
 def stop_without_spec(directory: Path) -> bool:
     """Kill a cluster that has lost its cluster.json; return whether anything of it was left.
 

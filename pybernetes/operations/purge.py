@@ -3,11 +3,11 @@
 import errno
 from pathlib import Path
 
-from pybernetes.cluster import data_dirs, directory_lock, leftover_files
+from pybernetes.cluster import data_dirs, directory_lock, leftover_files, remains
 from pybernetes.cluster.spec import CLUSTERS, ClusterError
 from pybernetes.linux.removal import require_no_mounts
 
-from .down import stop_without_spec
+from .down import may_have_cluster, stop_without_spec
 from .systemd import service as systemd
 
 
@@ -46,9 +46,9 @@ def clear_deleted_cluster(directory: Path) -> None:
     """Make room for a new cluster where an earlier one was deleted, but not completely.
 
     Files that may be the user's are left for `load` to refuse. Raises OSError, and ClusterError if
-    the earlier cluster could still be repaired.
+    the earlier cluster could still be repaired, or has only been moved.
     """
-    if not _is_deleted(directory):
+    if not (_is_deleted(directory) and may_have_cluster(directory)):
         return
     with directory_lock.held(directory):
         if not _is_deleted(directory):  # another command has been quicker
@@ -59,6 +59,11 @@ def clear_deleted_cluster(directory: Path) -> None:
             raise ClusterError(
                 f"{directory / 'cluster.json'} is missing. Put it back, or delete the rest of the"
                 " cluster with `pybernetes down --purge`"
+            )
+        if new_place := remains.moved_to(directory):
+            raise ClusterError(
+                f"the cluster that was started in {directory} has been moved to {new_place}, and"
+                " is still running. Move it back, or kill it with `pybernetes down`"
             )
         if stop_without_spec(directory):
             print(f"Stopped an earlier cluster, whose files in {directory} were deleted.")

@@ -14,6 +14,7 @@ A *twin* is another cluster with the same path, in other namespaces. What it may
 Finding imports nothing slow. Removing calls the code of the service that owns the resource.
 """
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -64,6 +65,18 @@ def service_pids(data_dir: Path) -> set[int]:
     A fork of one of them counts too. The calling process and its ancestors do not.
     """
     return {process.pid for process in processes.find(data_dir).own if process.is_service}
+
+
+def moved_to(data_dir: Path) -> Path | None:
+    """Return the new path of a data directory that was renamed while its services run."""
+    for process in processes.find(data_dir).own:
+        # Each service runs in the data directory, but a supervisor in the foreground does not.
+        if not process.is_service or process.program == titles.SUPERVISOR:
+            continue
+        place = marks.working_directory(process.pid)
+        if place and place != data_dir and os.path.exists(place / "cluster.json"):
+            return place
+    return None
 
 
 def has_stopped_shim(data_dir: Path) -> bool:

@@ -54,6 +54,14 @@ def namespaces_of(pid: int) -> Namespaces:
     return Namespaces(*(namespace(pid, kind) for kind in Namespaces._fields))
 
 
+def working_directory(pid: int) -> Path | None:
+    """Return the path that a process's working directory has now; None if that is unknown."""
+    try:
+        return Path(os.readlink(f"/proc/{pid}/cwd"))
+    except OSError:  # the process has exited, or this is macOS
+        return None
+
+
 def sees_same_directory(pid: int, directory: Path) -> bool:
     """Return whether a path leads to the same place for another process.
 

@@ -94,6 +94,24 @@ def test_up_replaces_a_cluster_without_supervisor_and_files(cluster):
     assert pod_names(cluster) == []
 
 
+def test_up_does_not_kill_a_cluster_that_has_been_moved_away(cluster, tmp_path):
+    start_with_a_pod(cluster)
+    pids = run_dir.running_pids(cluster.spec.run)
+    moved = cluster.data_dir.rename(tmp_path / "moved")
+    assert f"has been moved to {moved}" in failing(*map(str, cluster.up_command[1:]))
+    moved.rename(cluster.data_dir)
+    assert run_dir.running_pids(cluster.spec.run) == pids
+
+
+def test_purge_fails_if_it_leaves_files_that_may_be_the_users(cluster):
+    find_traces = start_with_a_pod(cluster)
+    notes = cluster.data_dir / "notes.txt"
+    (cluster.data_dir / "cluster.json").rename(notes)
+    assert "was not deleted" in failing("down", "--purge", f"--data-dir={cluster.data_dir}")
+    assert find_traces() == []
+    notes.unlink()
+
+
 @pytest.mark.parametrize("supervisor_signal", [signal.SIGCONT, signal.SIGSTOP, signal.SIGKILL])
 def test_up_keeps_the_objects_if_the_run_directory_is_deleted(cluster, supervisor_signal):
     find_traces = start_with_a_pod(cluster)

@@ -27,7 +27,6 @@ def files_in(directory):
     "paths",
     [
         {VOLUME},
-        {"logs/node-1.log", "run/proxy.pid"},
         {PURGED, "cluster.json", "pki/ca.key", "store-1/member.json", "notes.txt"},
     ],
 )
@@ -35,6 +34,14 @@ def test_the_rest_of_a_deleted_cluster_is_deleted_but_not_its_named_neighbours(t
     create(tmp_path, {*paths, NEIGHBOUR})
     clear_deleted_cluster(tmp_path)
     assert files_in(tmp_path) == {NEIGHBOUR}
+
+
+@pytest.mark.parametrize("log", ["", "level=info program=pybernetes-nodeagent event=starting"])
+def test_the_files_that_services_have_written_during_the_deletion_are_deleted(tmp_path, log):
+    create(tmp_path, {"logs/node-1.log", "run/proxy.pid"})
+    (tmp_path / "logs/node-1.log").write_text(log)
+    clear_deleted_cluster(tmp_path)
+    assert files_in(tmp_path) == set()
 
 
 def test_former_mount_points_are_deleted(tmp_path):
@@ -48,6 +55,8 @@ def test_former_mount_points_are_deleted(tmp_path):
     "paths",
     [
         {"logs/app.log", "images/cat.png", "nodes/list.yaml"},
+        {"logs/node-1.log", "images/cat.png"},
+        {VOLUME, "machine-learning/model.py"},
         {VOLUME, "thesis.doc"},
         {"pki/ca.key"},
         {VOLUME, "cluster.json"},
@@ -60,7 +69,7 @@ def test_files_that_may_be_the_users_stay(tmp_path, paths):
     assert files_in(tmp_path) == paths
 
 
-@pytest.mark.parametrize("kept", ["pki/ca.key", "store-1/member.json"])
+@pytest.mark.parametrize("kept", ["pki/ca.key", "store-1/member.json", "pki/ca.crt"])
 def test_a_cluster_that_can_be_repaired_is_refused_and_stays(tmp_path, kept):
     create(tmp_path, {VOLUME, kept})
     with pytest.raises(ClusterError, match=r"cluster\.json is missing\. Put it back"):
