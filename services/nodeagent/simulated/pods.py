@@ -14,7 +14,7 @@ import heapq
 import random
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import datetime
 from typing import ClassVar, Final
 
@@ -238,14 +238,13 @@ class Pods:
         lists_all = len(self._nodes_to_relist) > SINGLE_RELISTS_MAX
         covered = set(self._nodes_to_relist) if lists_all else {name}
         self._nodes_to_relist -= covered  # now, since a node may be added again during the list
-        try:
+        with ExitStack() as on_failure:
+            on_failure.callback(self._nodes_to_relist.update, covered)
             if lists_all:
                 await self._feed.list_all()
             else:
                 await self._feed.relist_node(name)
-        except Exception:
-            self._nodes_to_relist |= covered
-            raise
+            on_failure.pop_all()
 
     async def caught_up(self) -> None:
         """Wait until few enough pods are pending, since each holds a full object."""
