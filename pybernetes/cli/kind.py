@@ -25,9 +25,8 @@ from pybernetes.machinery import durations, releases
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
-from pybernetes.operations.down import stop, stop_without_spec
 from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
-from pybernetes.operations.purge import clear_deleted_cluster, purge
+from pybernetes.operations.purge import clear_deleted_cluster, stop_and_purge
 
 KIND_PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
@@ -303,7 +302,7 @@ def _create(arguments: Arguments) -> None:
         except (ClusterError, OSError) as error:
             hint = ""
             if not arguments.retain:
-                _stop_and_purge(directory)
+                stop_and_purge(directory)
                 hint = "\nThe cluster was deleted; --retain keeps its logs."
             raise ClusterError(f"failed to create cluster: {error}{hint}") from error
     _report_created(arguments, spec)
@@ -331,15 +330,6 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
     _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
 
 
-def _stop_and_purge(directory: Path) -> None:
-    with directory_lock.held(directory):
-        if (directory / "cluster.json").exists() and (spec := load(directory)):
-            stop(spec, remove_pods=True)
-        else:
-            stop_without_spec(directory)
-        purge(directory)
-
-
 def _delete_one(arguments: Arguments) -> None:
     _delete_named(arguments, _cluster_name(arguments))
 
@@ -355,7 +345,7 @@ def _delete_many(arguments: Arguments) -> None:
 def _delete_named(arguments: Arguments, name: str) -> None:
     _log(arguments, f'Deleting cluster "{name}" ...')
     if cluster := _kind_clusters().get(name):
-        _stop_and_purge(cluster.directory)
+        stop_and_purge(cluster.directory)
     for path in kubeconfigs.paths(arguments.kubeconfig):
         kubeconfigs.remove(path, KIND_PREFIX + name)
 

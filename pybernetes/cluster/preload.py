@@ -3,9 +3,11 @@
 Each round of loading after a fork costs 2 to 3 MiB, because it writes to shared pages.
 """
 
+import gc
 import importlib
 import pkgutil
 import ssl
+import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -55,3 +57,15 @@ def prepare_fork(ca: Path) -> None:
     """Initialize state that would otherwise cost memory in each fork. `ca` is any certificate."""
     with suppress(OSError):  # the service will report it
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
+
+
+def keep_memory_shared() -> None:
+    """Just before a fork, keep the interpreter from writing to memory that the two will share.
+
+    The GC would do so by visiting objects, and the type cache by freeing its thousands of names.
+    """
+    gc.freeze()
+    if sys.version_info >= (3, 13):  # the old name is deprecated there
+        sys._clear_internal_caches()
+    else:
+        sys._clear_type_cache()

@@ -32,7 +32,6 @@ import os
 import selectors
 import signal
 import socket
-import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -283,10 +282,7 @@ class Supervisor:
             self._fail_start(child, str(error))
             return
         read_end, write_end = nonblocking_pipe()
-        # Memory stays shared with the fork only until either writes to it. The GC would do so by
-        # visiting objects, and the type cache by freeing its thousands of names later.
-        gc.freeze()
-        _clear_type_cache()
+        preload.keep_memory_shared()
         # The child receives its sockets, and functions to report its state and to detect our death.
         handoff = Activation(
             sockets | connections,
@@ -502,10 +498,3 @@ def _report_state(pipe: int, state: str) -> None:
 
 def _has_lost_parent(parent: int) -> bool:
     return os.getppid() != parent
-
-
-def _clear_type_cache() -> None:
-    if sys.version_info >= (3, 13):  # the old name is deprecated there
-        sys._clear_internal_caches()
-    else:
-        sys._clear_type_cache()

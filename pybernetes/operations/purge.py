@@ -4,10 +4,10 @@ import errno
 from pathlib import Path
 
 from pybernetes.cluster import data_dirs, directory_lock, leftover_files, remains
-from pybernetes.cluster.spec import CLUSTERS, ClusterError
+from pybernetes.cluster.spec import CLUSTERS, ClusterError, load
 from pybernetes.linux.removal import require_no_mounts
 
-from .down import may_have_cluster, stop_without_spec
+from .down import may_have_cluster, stop, stop_without_spec
 from .systemd import service as systemd
 
 
@@ -40,6 +40,16 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     if directory.parent.name == CLUSTERS:  # a named cluster, perhaps the last one
         _remove_if_unused(directory.parent)
         _remove_if_unused(directory.parent.parent)
+
+
+def stop_and_purge(directory: Path) -> None:
+    """Kill a cluster, and delete its data directory. Raises ClusterError, OSError."""
+    with directory_lock.held(directory):
+        if (directory / "cluster.json").exists() and (spec := load(directory)):
+            stop(spec, remove_pods=True)
+        else:
+            stop_without_spec(directory)
+        purge(directory)
 
 
 def clear_deleted_cluster(directory: Path) -> None:
