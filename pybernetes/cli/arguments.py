@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pybernetes.cluster import data_dirs, hints, remains, run_dir
+from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.transports import requested_pair
 
@@ -213,7 +213,7 @@ def sudo_hint(arguments: argparse.Namespace) -> str:
     """Return a hint to use sudo if another user's cluster is running, or an empty string."""
     if arguments.data_dir is not None:
         return ""
-    for directory in sorted(remains.supervised()):
+    for directory in sorted(run_dir.supervised()):
         try:
             os.path.getsize(directory / "cluster.json")  # only tests whether we have access
         except PermissionError:

@@ -141,7 +141,7 @@ def find() -> Iterator[Found]:
         if exists(directory):
             seen.add(directory)
             yield _inspect(directory)
-    for directory in sorted(remains.supervised() - seen):
+    for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
             if exists(directory):  # a supervisor in a container names a path that is not here
                 yield _inspect(directory)

@@ -10,7 +10,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
-from . import remains, run_dir
+from . import run_dir
 from .errors import ClusterError
 
 
@@ -51,7 +51,7 @@ def locate(directory: Path, recorded: Path) -> Path:
         return directory
     # A cluster is already running here. An older release started it, without recording the new
     # path.
-    if directory in remains.supervised():
+    if directory in run_dir.supervised():
         return directory
     with suppress(OSError):  # nothing is there, or another user's directory
         if recorded.samefile(directory):

@@ -18,8 +18,10 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
+from pybernetes.linux import process_table
 from pybernetes.linux.pids import exit_descriptor, start_time
 
+from . import titles
 from .errors import ClusterError
 
 LINE_BYTES = 32
@@ -196,6 +198,12 @@ def discard_pods(run: Path) -> None:
     """
     with suppress(OSError):  # without the marker, as on a full disk, the pods are stopped and kept
         (run / DISCARD_PODS).touch()
+
+
+def supervised() -> set[Path]:
+    """Return the data directories of all supervisors on this machine."""
+    found = map(titles.in_command, process_table.arguments().values())
+    return {title.data_dir for title in found if title and title.program == titles.SUPERVISOR}
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:

@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 from . import IS_LINUX, pids
 
+CUT_OFF: Final = "..."
+"""The end of a `process_title` that did not fit."""
 PIDFD_SEND_SIGNAL: Final = 424
 """The syscall number, which is the same on every architecture."""
 

@@ -10,6 +10,7 @@ from pybernetes.formats import proc_files
 from . import IS_LINUX
 from .libc import libc
 from .prctl import set_name
+from .process_table import CUT_OFF
 
 
 def set_process_title(name: str, command: str) -> None:
@@ -32,7 +33,10 @@ def set_process_title(name: str, command: str) -> None:
     start, args_end, env_end = memory
     # The title and its final zero byte must fit before `env_end`. A short title is padded with
     # zeros, to erase the rest of the old arguments.
-    text = os.fsencode(command)[: env_end - start - 1]
+    room = env_end - start - 1
+    text = os.fsencode(command)
+    if len(text) > room:
+        text = text[: room - len(CUT_OFF)] + CUT_OFF.encode()
     size = max(len(text) + 1, args_end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
 

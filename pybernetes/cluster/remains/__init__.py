@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from pybernetes.linux import IS_LINUX, process_table
+from pybernetes.linux import IS_LINUX
 from pybernetes.linux.pids import thread_states
 
 from .. import titles
@@ -81,19 +81,13 @@ def moved_to(data_dir: Path) -> Path | None:
 
 def has_stopped_shim(data_dir: Path) -> bool:
     """Return whether a signal has stopped a shim, as `remove` does before it kills."""
-    shims = [process for process in processes.find(data_dir).own if process.program == marks.SHIM]
+    shims = [process for process in processes.find(data_dir).own if process.program == titles.SHIM]
     return any("T" in thread_states(shim.pid) for shim in shims)
 
 
 def data_directories() -> set[Path]:
     """Return the data directories for which this user has processes."""
     return processes.data_directories()
-
-
-def supervised() -> set[Path]:
-    """Return the data directories of all supervisors on this machine, whoever runs them."""
-    found = map(marks.title_of, process_table.arguments().values())
-    return {title.data_dir for title in found if title and title.program == titles.SUPERVISOR}
 
 
 def _remove_resources(
@@ -124,7 +118,8 @@ def _resources(
     from . import cgroups, engines, mounts, network
 
     spec = ClusterSpec(data_dir=data_dir)
-    has_network = network.has_own(spec, is_supervised=found.is_supervised)
+    is_supervised = found.is_supervised
+    has_network = not found.is_network_shared and network.has_own(spec, is_supervised=is_supervised)
     if has_network:
         yield from engines.find(spec.bridge, keeps_containers=keeps_containers)
     if not found.has_twin:  # cgroups are not in any of the namespaces that separate a twin

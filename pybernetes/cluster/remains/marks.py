@@ -1,8 +1,8 @@
-"""Reads from a process which cluster it says it belongs to, and where that cluster runs."""
+"""Reads where a process runs, and the marks of pods, which have no `titles`."""
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -11,12 +11,6 @@ from pybernetes.formats import mountinfo
 from pybernetes.linux import IS_LINUX
 from pybernetes.linux.pids import read_proc_file
 
-from .. import titles
-from ..titles import Title
-
-SHIM: Final = "shim"
-"""The program of shims and their fork server, whose command lines `engine/client.py` describes."""
-_SHIM_DIRECTORY: Final = re.compile(r"(/.*)/nodes/node-\d+/pods(/.*)?", re.DOTALL)
 _SHARED_FILE: Final = re.compile(r"/nodes/node-\d+/pods/[^/]+/(hosts|hostname|resolv\.conf)")
 """Matches the files that the containers of a pod have mounted in /etc, below the data directory."""
 
@@ -28,17 +22,6 @@ class Namespaces(NamedTuple):
     pid: str = ""
     net: str = ""
     mnt: str = ""
-
-
-def title_of(arguments: Sequence[str]) -> Title | None:
-    """Return the mark in a command line, if it is that of one of our processes. Pure."""
-    match arguments:
-        case [title] | [_, *_, "pybernetes.cluster.forks", title]:  # the latter on macOS
-            return titles.parse(title)
-        case [_, "-I", "-S", script, _, directory, *_] if script.endswith("/shim/main.py"):
-            match = _SHIM_DIRECTORY.fullmatch(directory)
-            return Title(SHIM, Path(match[1])) if match else None
-    return None
 
 
 def namespace(pid: int, kind: str) -> str:

@@ -41,8 +41,8 @@ def find(spec: ClusterSpec) -> Iterator[Remain]:
 def has_own(spec: ClusterSpec, *, is_supervised: bool) -> bool:
     """Return whether a bridge or a claim has the cluster's name, and is not a twin's.
 
-    A twin in this network namespace has the same names. It also has the same control socket, which
-    is the cluster's own if its supervisor runs (`is_supervised`).
+    A twin in this network namespace has the same names. Its processes may be invisible, but not its
+    control socket. That socket is the cluster's own if its supervisor runs (`is_supervised`).
     """
     if os.geteuid() != 0 or not (_has_link(spec.bridge) or _claims(spec)):
         return False

@@ -34,7 +34,7 @@ class Process(NamedTuple):
 
     @property
     def is_service(self) -> bool:
-        return self.program not in ("", marks.SHIM)
+        return self.program not in ("", titles.SHIM)
 
 
 class Found(NamedTuple):
@@ -47,6 +47,8 @@ class Found(NamedTuple):
     """Whether this user has another cluster with that path."""
     is_directory_shared: bool = False
     """Whether the path leads to the same directory for such a twin."""
+    is_network_shared: bool = False
+    """Whether such a twin is in this network namespace, where it has the same bridge."""
 
 
 def find(data_dir: Path) -> Found:
@@ -71,11 +73,13 @@ def find(data_dir: Path) -> Found:
         is_inherited = pid not in marked and nearest and nearest.program == titles.SUPERVISOR
         if not is_inherited:
             own.append(Process(pid, table[pid], marked[pid].program if pid in marked else ""))
+    own_network = marks.namespace(os.getpid(), "net")
     return Found(
         own=tuple(own),
         is_supervised=any(marked[pid].program == titles.SUPERVISOR for pid in tops & marked.keys()),
         has_twin=bool(twins),
         is_directory_shared=any(marks.sees_same_directory(pid, data_dir) for pid in twins),
+        is_network_shared=any(marks.namespace(pid, "net") == own_network for pid in twins),
     )
 
 
@@ -145,7 +149,7 @@ def _marked(arguments_by_pid: Mapping[int, list[str]]) -> dict[Path, dict[int, T
     """Return the marks of all processes that have one, by data directory and pid."""
     marked: dict[Path, dict[int, Title]] = {}
     for pid, arguments in arguments_by_pid.items():
-        if title := marks.title_of(arguments):
+        if title := titles.in_command(arguments):
             marked.setdefault(title.data_dir, {})[pid] = title
     return marked
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from dnslib import DNSRecord
 
-from pybernetes.cluster import control, remains, run_dir
+from pybernetes.cluster import control, run_dir
 from pybernetes.pytest import Pyb
 from tests.support.envtest import Environment
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -93,9 +93,9 @@ def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_facto
     assert " level=error " not in (log := (spec.logs / "node-1.log").read_text())
     assert "eviction check failed" not in log
 
-    assert remains.supervised() == {spec.data_dir}
+    assert run_dir.supervised() == {spec.data_dir}
     cluster.down()
-    assert remains.supervised() == set()
+    assert run_dir.supervised() == set()
     assert run_dir.wait_gone(pid, 0)
     cluster.down(purge=True)
     assert not spec.data_dir.exists()

@@ -250,6 +250,9 @@ def test_a_cluster_with_the_same_path_in_another_namespace_stays(machine, home, 
     mounts = twin.run("cat", "/proc/self/mountinfo")
 
     assert (cluster.remains("data_directories"), cluster.remains("find")) == ([], [])
+    (supervisor,) = machine.run("pgrep", "-f", "^pybernetes supervise").split()
+    machine.kill(int(supervisor))
+    assert cluster.remains("find") == []
     cluster.remains("remove")
 
     assert twin.run("kubectl", "exec", "pod-0", "--", "echo", "alive") == "alive\n"

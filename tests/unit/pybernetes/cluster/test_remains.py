@@ -10,9 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import remains, titles
-from pybernetes.cluster.remains.marks import SHIM, title_of
-from pybernetes.cluster.titles import Title
+from pybernetes.cluster import remains, run_dir, titles
+from pybernetes.cluster.titles import SHIM, Title
 from pybernetes.linux import pids, process_table
 from tests.support.waiting import until
 
@@ -75,7 +74,7 @@ def test_a_title_gives_the_path_back_and_never_a_part_of_it(path):
     ],
 )
 def test_only_our_command_lines_have_a_mark(arguments, expected):
-    assert title_of(arguments) == expected
+    assert titles.in_command(arguments) == expected
 
 
 @pytest.mark.core
@@ -106,6 +105,13 @@ def test_the_services_of_an_older_release_are_killed(start, tmp_path):
         service.stdout.readline()
     remains.remove(tmp_path)
     assert [service.poll() for service in services] == [-signal.SIGKILL] * 2
+
+
+def test_a_supervisor_whose_title_is_cut_off_names_no_directory(start):
+    long_path = "/a" * 500_000
+    supervisor = start(TITLED.replace("sys.argv[1]", f"{SUPERVISE!r} + '/a' * 500_000"))
+    supervisor.stdout.readline()
+    assert [path for path in run_dir.supervised() if long_path.startswith(str(path))] == []
 
 
 def test_a_later_process_with_the_same_pid_gets_no_signal(start):
