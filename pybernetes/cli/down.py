@@ -4,7 +4,6 @@ import argparse
 import shutil
 
 from pybernetes.cluster import (
-    data_dirs,
     directory_lock,
     leftover_files,
     run_dir,
@@ -16,7 +15,7 @@ from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
 from pybernetes.operations.down import may_have_cluster, stop, stop_without_spec
 from pybernetes.operations.machines import local
-from pybernetes.operations.purge import purge
+from pybernetes.operations.purge import is_deleted, purge
 from pybernetes.operations.systemd import service as systemd
 from pybernetes.services.nodeagent.host import private_dirs
 
@@ -33,10 +32,10 @@ def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
     if may_have_cluster(directory):
         with directory_lock.held(directory):
-            if data_dirs.exists(directory):
-                _down_with_spec(arguments)
-            else:
+            if is_deleted(directory):
                 _down_without_spec(arguments)
+            else:
+                _down_with_spec(arguments)
     else:
         _down_in_docker_without_files(arguments)
     if arguments.purge:
@@ -54,6 +53,8 @@ def _down_without_spec(arguments: argparse.Namespace) -> None:
     if has_leftover_files and arguments.purge:
         purge(directory)
         print("The cluster is down.")
+    elif leftover_files.is_purged(directory):
+        print(f"The cluster is down. {directory} is partly deleted; --purge deletes the rest.")
     elif has_leftover_files:
         print(f"The cluster is down. Its cluster.json is missing from {directory}.")
     elif was_running:

@@ -25,7 +25,7 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     systemd.remove(directory)  # the cluster's systemd unit, if it has one
     marker = directory / leftover_files.PURGED
     _mark_as_purged(marker)
-    # cluster.json last, so that a purge that has failed is repeated with the cluster's settings
+    # cluster.json last, so that a purge can also be repeated if a full disk has refused the marker
     entries.sort(key=lambda entry: entry.name == "cluster.json")
     for entry in entries:
         if entry != marker:
@@ -45,7 +45,8 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
 def stop_and_purge(directory: Path) -> None:
     """Kill a cluster, and delete its data directory. Raises ClusterError, OSError."""
     with directory_lock.held(directory):
-        if (directory / "cluster.json").exists() and (spec := load(directory)):
+        has_spec = (directory / "cluster.json").exists() and not is_deleted(directory)
+        if has_spec and (spec := load(directory)):
             stop(spec, remove_pods=True)
         else:
             stop_without_spec(directory)
@@ -58,10 +59,10 @@ def clear_deleted_cluster(directory: Path) -> None:
     Files that may be the user's are left for `load` to refuse. Raises OSError, and ClusterError if
     the earlier cluster could still be repaired, or has only been moved.
     """
-    if not (_is_deleted(directory) and may_have_cluster(directory)):
+    if not (is_deleted(directory) and may_have_cluster(directory)):
         return
     with directory_lock.held(directory):
-        if not _is_deleted(directory):  # another command has been quicker
+        if not is_deleted(directory):  # another command has been quicker
             return
         if leftover_files.have_irreplaceable_data(directory):
             if not leftover_files.are_ours(directory):
@@ -81,7 +82,11 @@ def clear_deleted_cluster(directory: Path) -> None:
             purge(directory, keeps_directory=True)
 
 
-def _is_deleted(directory: Path) -> bool:
+def is_deleted(directory: Path) -> bool:
+    """Return whether a directory has no cluster, or only the part that a purge has left.
+
+    That part must not be used: it may be of a duplicate, whose records name the original's pods.
+    """
     return leftover_files.is_purged(directory) or not data_dirs.exists(directory)
 
 

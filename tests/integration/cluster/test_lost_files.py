@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import run_dir
+from pybernetes.cluster import leftover_files, run_dir
 from pybernetes.cluster.remains import processes
 from pybernetes.linux.pids import read_proc_file
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run
@@ -101,6 +101,18 @@ def test_up_does_not_kill_a_cluster_that_has_been_moved_away(cluster, tmp_path):
     assert f"has been moved to {moved}" in failing(*map(str, cluster.up_command[1:]))
     moved.rename(cluster.data_dir)
     assert run_dir.running_pids(cluster.spec.run) == pids
+
+
+def test_an_interrupted_purge_of_a_duplicate_is_finished_without_the_original(cluster, tmp_path):
+    start_with_a_pod(cluster)
+    pods = {process.pid for process in processes.find(cluster.data_dir).own if not process.program}
+    duplicate = LocalCluster(tmp_path / "duplicate")
+    attempt("cp", "-ax", cluster.data_dir, duplicate.data_dir)  # it cannot read the namespaces
+    (duplicate.data_dir / leftover_files.PURGED).touch()
+    shutil.rmtree(duplicate.data_dir / "run")
+    duplicate.down(purge=True)
+    assert not duplicate.data_dir.exists()
+    assert {pid for pid in pods if not run_dir.wait_gone(pid, 0)} == pods
 
 
 def test_purge_fails_if_it_leaves_files_that_may_be_the_users(cluster):
