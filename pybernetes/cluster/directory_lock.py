@@ -10,6 +10,7 @@ Forks share the lock. If a command is killed, the next one therefore waits for i
 
 import fcntl
 import os
+import stat
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -47,8 +48,9 @@ def held(directory: Path, wait_s: float = WAIT_S) -> Iterator[None]:
 
 def acquire(directory: Path, wait_s: float = WAIT_S) -> None:
     """Take the lock, and create the directory if necessary. Raises ClusterError, OSError."""
-    if directory.is_file():
-        raise ClusterError(f"{directory} is a file; --data-dir must be a directory")
+    with suppress(FileNotFoundError):  # unlike `is_file`, this reports a symlink loop
+        if not stat.S_ISDIR(directory.stat().st_mode):
+            raise ClusterError(f"{directory} is a file; --data-dir must be a directory")
     deadline_s = time.monotonic() + wait_s
     while (descriptor := _try_lock(directory)) is None:
         if time.monotonic() >= deadline_s:
