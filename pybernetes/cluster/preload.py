@@ -17,7 +17,7 @@ import msgspec
 from pybernetes import transport
 from pybernetes.component import rpc
 from pybernetes.component.rpc.transports import Pair, chosen_pair, has_ngh2
-from pybernetes.linux import IS_LINUX
+from pybernetes.linux import IS_LINUX, unused_memory
 from pybernetes.machinery import release_table
 
 from . import programs
@@ -57,6 +57,7 @@ def prepare_fork(ca: Path) -> None:
     """Initialize state that would otherwise cost memory in each fork. `ca` is any certificate."""
     with suppress(OSError):  # the service will report it
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
+    unused_memory.fill_heap_holes()
 
 
 def keep_memory_shared() -> None:

@@ -1,4 +1,4 @@
-"""Returns unused memory to the operating system."""
+"""Returns unused memory to the operating system, and keeps forks from copying shared pages."""
 
 import asyncio
 import ctypes
@@ -21,6 +21,11 @@ COLLECTING_SHARE = 0.0002
 The collector's own thresholds count objects, so it rarely frees the few large ones in cycles, such
 as the body of a cancelled request.
 """
+
+HOLE_SIZES_BYTES = range(24, 1_033, 16)
+"""The size classes for which glibc's malloc keeps lists of free blocks per thread."""
+FILLED_BYTES_PER_SIZE = 8_192
+"""Measured: more than this costs more than it saves."""
 
 _MADV_DONTNEED = 4
 
@@ -48,6 +53,17 @@ def release() -> None:
     with suppress(OSError):  # /proc/self/smaps is not available everywhere
         _drop_pages()
     _trim()
+
+
+def fill_heap_holes() -> None:
+    """Allocate the heap's small free blocks for good, before forking long-lived children.
+
+    Imports leave such blocks on hundreds of pages. Each fork would allocate them first, and so copy
+    a whole page for a few bytes. A call leaks 0.5 MiB, so make it once after a round of imports.
+    """
+    for size_bytes in reversed(HOLE_SIZES_BYTES):
+        for _ in range(FILLED_BYTES_PER_SIZE // size_bytes):
+            libc.malloc(ctypes.c_size_t(size_bytes))
 
 
 def _drop_pages() -> None:

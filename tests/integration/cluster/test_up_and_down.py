@@ -19,7 +19,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, faili
 from tests.support.traces import interfaces, traces
 
 IDLE_MIB_MAX = 180 if sys.version_info < (3, 12) else 195
-"""Anonymous memory on h2. Measured: about 164 MiB on Python 3.11, and 177 MiB on 3.14."""
+"""Anonymous memory on h2. Measured: about 176 MiB on Python 3.11."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
