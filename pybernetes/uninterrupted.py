@@ -30,8 +30,12 @@ async def in_new_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwa
     """Like `in_thread`, for work that must go on while a stalled disk holds the pool's threads."""
     call = partial(function, *args, **kwargs)
     thread = ThreadPoolExecutor(max_workers=1)
-    future = asyncio.get_running_loop().run_in_executor(thread, call)
-    thread.shutdown(wait=False)  # the thread ends after this call
+    try:
+        future = asyncio.get_running_loop().run_in_executor(thread, call)
+    except RuntimeError:  # the limit on processes is reached, but the pool may have an idle thread
+        return await in_thread(call)
+    finally:
+        thread.shutdown(wait=False)  # the thread ends after this call
     return await _wait_despite_cancellation(future)
 
 
