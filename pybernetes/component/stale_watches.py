@@ -133,20 +133,27 @@ class Watches:
 
     async def report(self, health: "Health") -> None:
         """Keep `health`, the log and the supervisor informed, until cancelled."""
-        was_stale = False
         while True:
-            await asyncio.sleep(until_tick_s(STALE_CHECK_S if was_stale else CHECK_S))
-            staleness = self.staleness()
-            if staleness is not None:
-                if not was_stale:
-                    log.warning("watches are stale", why=staleness.reason)
-                health.set_stale(staleness.reason)
-                activation.notify(f"{activation.STALE} {staleness.format()}")
-            elif was_stale:
-                log.info("watches work again")
-                health.set_stale("")
-                activation.notify(activation.NOT_STALE)
-            was_stale = staleness is not None
+            await asyncio.sleep(until_tick_s(STALE_CHECK_S if health.stale_reason else CHECK_S))
+            self.report_change(health)
+
+    def report_change(self, health: "Health") -> None:
+        """Report the staleness, unless `health` has its reason already.
+
+        Repeated reports would fill the pipe of a paused supervisor, and the last would be lost.
+        """
+        staleness = self.staleness()
+        reason = "" if staleness is None else staleness.reason
+        if reason == health.stale_reason:
+            return
+        if staleness is None:
+            log.info("watches work again")
+            activation.notify(activation.NOT_STALE)
+        else:
+            if not health.stale_reason:
+                log.warning("watches are stale", why=reason)
+            activation.notify(f"{activation.STALE} {staleness.format()}")
+        health.set_stale(reason)
 
     def _stale_states(self) -> list[WatchState]:
         return [state for state in self._states if state.age_s() > STALE_AFTER_S]

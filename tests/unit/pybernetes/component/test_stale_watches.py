@@ -1,8 +1,11 @@
 """When a cache counts as stale, and how its component describes that."""
 
+from contextvars import copy_context
+
 import pytest
 
 from pybernetes.component.clock import FakeClock
+from pybernetes.component.rpc.health import Health
 from pybernetes.component.stale_watches import (
     NO_RESPONSE,
     SILENT,
@@ -12,6 +15,7 @@ from pybernetes.component.stale_watches import (
     WatchState,
 )
 from pybernetes.contracts.staleness import Staleness
+from pybernetes.linux import activation
 
 
 @pytest.fixture
@@ -85,6 +89,30 @@ def test_oldest_cache_is_named_and_a_stopped_one_is_not_counted(clock, watches, 
         clock.advance(STALE_AFTER_S + 1)
         assert watches.staleness().reason == f"cannot watch pods and 1 more: {NO_RESPONSE}"
     assert watches.staleness().reason == f"cannot watch pods: {NO_RESPONSE}"
+
+
+def test_supervisor_hears_of_each_change_once(clock, watches, pods):
+    reports = []
+    service = copy_context()
+    service.run(activation.activate, activation.Activation(notify=reports.append))
+    health = Health()
+    started_at = now(clock)
+
+    def check_for_a_minute():
+        for _second in range(60):
+            clock.advance(1)
+            service.run(watches.report_change, health)
+
+    check_for_a_minute()
+    pods.record_end("no quorum")
+    check_for_a_minute()
+    pods.record_open()
+    check_for_a_minute()
+    assert reports == [
+        f"stale {started_at} cannot watch pods: {NO_RESPONSE}",
+        f"stale {started_at} cannot watch pods: no quorum",
+        "not-stale",
+    ]
 
 
 def test_report_is_one_short_line():
