@@ -139,7 +139,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     if both_networks is not None:
         both_networks.relay_egress(proxy.engine, listeners, config)
     policies = Policies(
-        config, client, proxy.informers, proxy.events, network, listeners, proxy.files
+        config,
+        client,
+        proxy.informers,
+        proxy.events,
+        network=network,
+        listeners=listeners,
+        files=proxy.files,
     )
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
@@ -268,11 +274,16 @@ def _create_dns_servers(
     if not config.dns_address:
         return []
     network = proxy.engine.network
-    servers = [
-        configure_dns(
-            config, zone, network, proxy.informers, proxy.events, proxy.tasks, proxy.files
-        )
-    ]
+    cluster_dns = configure_dns(
+        config,
+        zone,
+        network,
+        informers=proxy.informers,
+        events=proxy.events,
+        tasks=proxy.tasks,
+        files=proxy.files,
+    )
+    servers = [cluster_dns]
     if rootless is not None and config.strict:
         servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
     return servers

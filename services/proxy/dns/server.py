@@ -66,17 +66,26 @@ def configure_dns(
         for name in SETTINGS_FILES
     }
     directory = config.data_dir
-    saved_files = (
+    saved_paths = (
         {name: directory / file for name, file in SETTINGS_FILES.items()} if directory else {}
     )
 
     async def configure() -> None:
         # Without saved settings, there is nothing to apply until one of the ConfigMaps exists.
-        if not any(path.exists() for path in saved_files.values()):
+        if not any(path.exists() for path in saved_paths.values()):
             await first_object(*config_maps.values())
         from .config_maps import DnsConfig
 
-        await DnsConfig(config, saved_files, config_maps, zone, forwarder, events, files).run()
+        settings = DnsConfig(
+            config,
+            saved_paths,
+            config_maps,
+            zone=zone,
+            forwarder=forwarder,
+            events=events,
+            files=files,
+        )
+        await settings.run()
 
     # This task starts before the server, so that saved settings apply to the first queries too.
     tasks.create_task(configure(), name="dns-config")

@@ -125,7 +125,8 @@ def cluster_on_loop_disk(*, is_rootless: bool, spares_store: bool) -> Iterator[L
             os.chown(disk, NOBODY, NOBODY)
         up = [PYBERNETES, "up", *flags, "--runtime=process", "--images=never"]
         up += [f"--api-port={free_port()}", f"--owner={os.getpid()}"]
-        up += ["--rootless-network=isolated"] if is_rootless else []
+        if is_rootless:
+            up.append("--rootless-network=isolated")
         stack.callback(run, PYBERNETES, "down", *flags, "--purge", prefix=prefix)
         run(*up, prefix=prefix)
         if spares_store:
