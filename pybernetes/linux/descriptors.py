@@ -1,5 +1,6 @@
 """Pipes, and the limit on a process's open file descriptors."""
 
+import errno
 import os
 import resource
 import sys
@@ -8,6 +9,8 @@ USUAL_LIMIT = 1_024
 """The default soft limit on Linux. The macOS default, 256, is too low to run a few clusters."""
 OPEN_MAX = 10_240
 """The limit that every macOS allows, although it reports no hard one. Source: its setrlimit(2)."""
+EXHAUSTION_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+"""The errors of a process or host that is out of descriptors or memory."""
 
 
 def raise_descriptor_limit(desired: int = sys.maxsize) -> int:

@@ -6,12 +6,12 @@ runtime.
 """
 
 import asyncio
-import errno
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from pybernetes.component import run
+from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.tasks import TaskGroup, leaves
@@ -24,8 +24,6 @@ Errors = tuple[type[Exception], ...]
 
 BUGS: Final = (*run.BUGS, ArithmeticError, ValueError)
 """The errors that indicate a programming mistake. `run.BUGS` has TypeError and the like."""
-EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-"""The errors of a process or host that is out of descriptors or memory."""
 RESTART_INITIAL_S = 0.1
 RESTART_MAX_S = 10.0
 

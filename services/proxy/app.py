@@ -138,15 +138,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     dns = _create_dns_servers(proxy, routing.zone, rootless)
     if both_networks is not None:
         both_networks.relay_egress(proxy.engine, listeners, config)
-    policies = Policies(
-        config,
-        client,
-        proxy.informers,
-        proxy.events,
-        network=network,
-        listeners=listeners,
-        files=proxy.files,
-    )
+    policies = _create_policies(proxy, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
     await resources.enter_async_context(_serving_faults(proxy, routing.faults))
@@ -287,6 +279,18 @@ def _create_dns_servers(
     if rootless is not None and config.strict:
         servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
     return servers
+
+
+def _create_policies(proxy: Proxy, listeners: Listeners) -> Policies:
+    return Policies(
+        proxy.config,
+        proxy.client,
+        proxy.informers,
+        proxy.events,
+        network=proxy.engine.network,
+        listeners=listeners,
+        files=proxy.files,
+    )
 
 
 def _create_faults(

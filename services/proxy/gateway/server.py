@@ -10,7 +10,6 @@ connection is first a bare socket, and then in its handshake. Once established, 
 """
 
 import asyncio
-import errno
 import random
 import resource
 import socket
@@ -22,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
 from pybernetes.component.metrics import gauge
+from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
 from ..core.balancer import Load
@@ -56,7 +56,6 @@ DRAIN_POLL_S: Final = 0.02
 PRUNE_MIN: Final = 16
 """The number of route metrics and SSL contexts at which unused ones are first dropped."""
 
-_EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 log = get_logger("gateway")
 
@@ -242,7 +241,7 @@ class GatewayServer:
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in _EXHAUSTION_ERRNOS:
+                if error.errno in EXHAUSTION_ERRNOS:
                     self._loop.remove_reader(listener.fileno())
                     self._loop.call_later(ACCEPT_PAUSE_S, self._start_accepting, listener, site)
                     return

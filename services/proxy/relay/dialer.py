@@ -18,6 +18,7 @@ import socket
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
 from ..core.balancer import Load
@@ -47,7 +48,6 @@ TRIES_MAX: Final = 5
 
 NO_BACKEND: Final = errno.ENOENT
 """The error of a dial whose client may reach no backend."""
-EXHAUSTION_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _LOCAL_ERRNOS: Final = EXHAUSTION_ERRNOS | {errno.EADDRNOTAVAIL, errno.EADDRINUSE, errno.EAGAIN}
 """Connect errors that are this host's fault, and so do not count against the backend."""
 

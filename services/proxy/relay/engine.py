@@ -22,6 +22,7 @@ import socket
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 
+from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
 from ..core.balancer import Balancer, Load
@@ -31,7 +32,7 @@ from ..core.table import Backend
 from . import syn_filters
 from .cuts import Judge, set_cut
 from .deadlines import Deadlines
-from .dialer import CONNECT_TIMEOUT_S, EXHAUSTION_ERRNOS, Dialer
+from .dialer import CONNECT_TIMEOUT_S, Dialer
 from .handshakes import Handshakes
 from .sides import BalancerOf, Dial, Listener, Side
 from .silences import Silences

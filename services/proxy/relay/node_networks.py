@@ -17,6 +17,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.linux.directory_watcher import DirectoryWatcher
 from pybernetes.linux.node_networks import NodeNetworks
 from pybernetes.linux.rootless_network import SOCKETS_MAX, RootlessNetwork
@@ -24,7 +25,6 @@ from pybernetes.logs import get_logger
 
 from ..core import firewall, nft
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
-from .dialer import EXHAUSTION_ERRNOS
 from .node_wires import NodeWires
 from .wire import CreateAnySocket, CreateSocket
 
