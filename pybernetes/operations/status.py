@@ -86,10 +86,21 @@ def format_status(status: Status) -> str:
         for row in status["processes"]
     ]
     lines += [describe_staleness(row) for row in status["processes"] if "stale" in row]
+    lines += [
+        f"{agent} runs, but its Node is not Ready, or its heartbeats fail."
+        for agent in _agents_without_ready_node(status)
+    ]
     supervisor = status["supervisor"]
     if supervisor["state"] in PROBLEMS:
         lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
     return "\n".join(lines)
+
+
+def _agents_without_ready_node(status: Status) -> list[str]:
+    """Return the node agents whose rows look healthy, although they make the cluster unready."""
+    ready = [row["name"] for row in status["processes"] if row["state"] == "ready"]
+    agents = [name for name in ready if name.startswith("node-")]
+    return [agent for agent in agents if agent not in status["nodes_ready"]]
 
 
 def describe_staleness(row: Mapping[str, Any]) -> str:

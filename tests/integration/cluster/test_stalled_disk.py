@@ -177,6 +177,12 @@ def start_traffic(cluster: LocalCluster) -> list[str]:
     return served_urls
 
 
+def status_text(cluster: LocalCluster) -> str:
+    """Run `pybernetes status` as the cluster's owner, who alone may ask the supervisor."""
+    as_owner = ("setpriv", f"--reuid={cluster.data_dir.stat().st_uid}")
+    return attempt(*as_owner, PYBERNETES, "status", f"--data-dir={cluster.data_dir}").stdout
+
+
 def assert_unharmed(cluster: LocalCluster) -> None:
     assert set(cluster.kubectl("logs", "client").splitlines()) == {"ok"}
     for name in ("web", "client"):
@@ -199,6 +205,7 @@ def test_services_and_dns_answer_while_the_store_waits_for_the_disk(is_rootless)
             assert_served_for(STALL_S, served_urls)
             cached = cluster.kubectl("get", "--raw", "/api/v1/configmaps?resourceVersion=0")
             assert '"before"' in cached
+            until(lambda: "its heartbeats fail" in status_text(cluster))
         assert_served_for(10, served_urls)
         cluster.kubectl("create", "configmap", "after")
         cluster.kubectl("get", "configmap", "before", "after")
