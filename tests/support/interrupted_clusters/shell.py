@@ -3,6 +3,7 @@
 import ctypes
 import json
 import os
+import re
 import select
 import sys
 import time
@@ -21,6 +22,8 @@ from tests.support.rootless_user import NOBODY
 from .cases import Mode
 
 COMMAND_TIMEOUT_S = 120.0
+INTERRUPTED_IMPORT = re.compile(r"Traceback .*\n  File .* in <module>\n(?: .*\n)*KeyboardInterrupt")
+"""What any Python program prints for a SIGINT that comes while it starts."""
 
 
 class Command:
@@ -89,8 +92,8 @@ class Shell:
         exit_code = command.wait()
         last_line = command.output.strip().rpartition("\n")[2]
         self.tell(f"pid {command.pid}: {forks.describe_exit(exit_code)}: {last_line[:200]}")
-        # Python prints a traceback for a SIGINT that comes before the program's first line.
-        has_traceback = "Traceback (most" in command.output and last_line != "KeyboardInterrupt"
+        output = INTERRUPTED_IMPORT.sub("", command.output)
+        has_traceback = "Traceback (most" in output and last_line != "KeyboardInterrupt"
         has_crashed = command.words[0] == "pybernetes" and has_traceback
         assert not has_crashed, f"{command} crashes:\n{command.output}"
         return exit_code
