@@ -10,6 +10,8 @@ The supervisor, the parent of a cluster's processes, normally does this when the
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from pybernetes.linux import process_table
+
 from . import fault_record, forks, networks, programs, remains, rootless, run_dir
 from .children import STOP_BEFORE_PODS
 from .errors import with_log_path
@@ -22,6 +24,8 @@ STOP = "--stop-pods=true"
 """Makes a node agent stop its pods gracefully."""
 KEEP_ADDRESS = "--keep-address=true"
 """Makes a node agent leave its node's IP address in place."""
+EXIT_TIMEOUT_S = 2.0
+"""How long a process that has just been killed may keep its ports and address ranges."""
 
 
 def has_pods(spec: ClusterSpec) -> bool:
@@ -107,6 +111,7 @@ def kill_unrecorded_services(spec: ClusterSpec) -> None:
     while unrecorded_pids := remains.service_pids(spec.data_dir) - known_pids:
         run_dir.end(unrecorded_pids, grace_s=0)
         known_pids |= unrecorded_pids  # one that waits for a disk may not have exited
+    process_table.wait_for_exiting(EXIT_TIMEOUT_S)
 
 
 def finish_interrupted_sweep(spec: ClusterSpec) -> None:

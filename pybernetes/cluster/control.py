@@ -6,6 +6,7 @@ sends its clients a line of JSON for each new status. Clients read these with `s
 
 import errno
 import os
+import signal
 import socket
 import time
 from collections.abc import Iterator
@@ -15,9 +16,10 @@ from typing import Any
 import orjson
 
 from pybernetes.linux.files import socket_address
+from pybernetes.linux.pids import wait_gone
 
 from . import fault_record, forks, run_dir
-from .spec import ClusterError, ClusterSpec
+from .spec import ClusterError, ClusterSpec, save
 
 Status = dict[str, Any]
 """One line of JSON from the supervisor, as `children.Processes.encode` writes it."""
@@ -111,11 +113,22 @@ def reporting_signal(supervisor: int) -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        if run_dir.wait_gone(supervisor, EXIT_S):
+        if wait_gone(supervisor, EXIT_S):
             with suppress(ChildProcessError):
                 if (code := forks.wait(supervisor)) < 0:
                     raise ClusterError(f"the supervisor was {forks.describe_exit(code)}") from error
         raise
+
+
+def change_spec(spec: ClusterSpec, supervisor: int) -> None:
+    """Save a running cluster's spec, and have its supervisor apply it. Raises ClusterError."""
+    if not (spec.data_dir / "cluster.json").exists():  # saving it would revive half a cluster
+        raise ClusterError(f"{spec.data_dir}: this cluster has been deleted")
+    save(spec)
+    try:
+        os.kill(supervisor, signal.SIGUSR1)
+    except ProcessLookupError:
+        raise ClusterError("the supervisor has exited; run this command again") from None
 
 
 def nodes(spec: ClusterSpec, timeout_s: float) -> int:

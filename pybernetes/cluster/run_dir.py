@@ -10,7 +10,6 @@ A pid file holds the pid and the start time, so that a reused pid is never mista
 import errno
 import fcntl
 import os
-import select
 import signal
 import time
 from collections.abc import Iterable
@@ -19,7 +18,7 @@ from itertools import product
 from pathlib import Path
 
 from pybernetes.linux import process_table
-from pybernetes.linux.pids import exit_descriptor, start_time
+from pybernetes.linux.pids import start_time, wait_gone
 
 from . import titles
 from .errors import ClusterError
@@ -165,7 +164,7 @@ def _signal_and_wait(pids: set[int], signals: Iterable[int], wait_s: float) -> s
         with suppress(ProcessLookupError):
             os.kill(pid, signal_number)
     until_s = time.monotonic() + wait_s
-    return {pid for pid in pids if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
+    return {pid for pid in pids if not wait_gone(pid, until_s - time.monotonic())}
 
 
 def end_supervisor(run: Path, supervisor: int | None, grace_s: float) -> bool:
@@ -204,17 +203,3 @@ def supervised() -> set[Path]:
     """Return the data directories of all supervisors on this machine."""
     found = map(titles.in_command, process_table.arguments().values())
     return {title.data_dir for title in found if title and title.program == titles.SUPERVISOR}
-
-
-def wait_gone(pid: int, timeout_s: float) -> bool:
-    """Block until a process has exited; return False on timeout."""
-    try:
-        descriptor = exit_descriptor(pid)  # becomes readable when the process exits
-    except ProcessLookupError:
-        return True
-    try:
-        poll = select.poll()
-        poll.register(descriptor, select.POLLIN)
-        return bool(poll.poll(timeout_s * 1000))
-    finally:
-        os.close(descriptor)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 CGROUP_V2 = ""
 """The key of the cgroup v2 hierarchy in the result of `parse_cgroups`."""
+PF_KTHREAD = 0x00200000
 _DIGITS_MAX = 20
 """The length of the largest 64-bit number."""
 
@@ -29,6 +30,7 @@ class Stat(NamedTuple):
     """This address and the next two are 0 if the kernel hides them."""
     arguments_end: int
     environment_end: int
+    is_kernel_thread: bool
 
 
 class IdRange(NamedTuple):
@@ -68,6 +70,7 @@ def parse_stat(text: str) -> Stat | None:
         arguments_start=number(48),
         arguments_end=number(49),
         environment_end=number(51),
+        is_kernel_thread=bool(number(9) & PF_KTHREAD),
     )
 
 

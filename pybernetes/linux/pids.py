@@ -5,6 +5,7 @@ asyncio is imported lazily, because short commands do not need it.
 
 import errno
 import os
+import select
 import signal
 import sys
 from contextlib import suppress
@@ -139,7 +140,6 @@ def _watch_in_thread(pid: int) -> int:
 
     The thread takes no locks, so the caller may still fork.
     """
-    import select
     import threading
 
     if not thread_states(pid):
@@ -176,6 +176,20 @@ def _wait_for_child(pid: int) -> bool:
             os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
             return True
     return False
+
+
+def wait_gone(pid: int, timeout_s: float) -> bool:
+    """Block until a process has exited; return False on timeout."""
+    try:
+        descriptor = exit_descriptor(pid)  # becomes readable when the process exits
+    except ProcessLookupError:
+        return True
+    try:
+        poll = select.poll()
+        poll.register(descriptor, select.POLLIN)
+        return bool(poll.poll(max(0.0, timeout_s) * 1000))
+    finally:
+        os.close(descriptor)
 
 
 async def wait_until_gone(pid: int) -> None:

@@ -2,9 +2,9 @@
 
 import errno
 import os
-import select
 import signal
 import sys
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -119,18 +119,26 @@ def send_signal(pid: int, entry: Entry, signal_number: int) -> None:
 
 def wait_gone(pid: int, entry: Entry, timeout_s: float) -> None:
     """Block until a process has exited, or the time is over."""
-    try:
-        descriptor = pids.exit_descriptor(pid)
-    except ProcessLookupError:
-        return
-    try:
-        # The main thread may have exited before the others, which still hold files open.
-        if pids.start_time(pid) in (entry.started, None):
-            poll = select.poll()
-            poll.register(descriptor, select.POLLIN)
-            poll.poll(max(0.0, timeout_s) * 1000)
-    finally:
-        os.close(descriptor)
+    # The main thread may have exited before the others, which still hold files open.
+    if pids.start_time(pid) in (entry.started, None):
+        pids.wait_gone(pid, timeout_s)
+
+
+def wait_for_exiting(timeout_s: float) -> None:
+    """Block until this user's exiting processes have closed their files, or the time is over.
+
+    A process loses its command line first, so nothing tells any longer whose sockets it holds.
+    """
+    until_s = time.monotonic() + timeout_s
+    nameless = [pid for pid, command in arguments().items() if not command]
+    for pid in filter(_is_own_program, nameless):
+        pids.wait_gone(pid, until_s - time.monotonic())
+
+
+def _is_own_program(pid: int) -> bool:
+    """Return whether a process is this user's, and not a thread of the kernel."""
+    stat = pids.read_stat(pid)
+    return stat is not None and not stat.is_kernel_thread and user_of(pid) == os.getuid()
 
 
 def _require_same(pid: int, entry: Entry) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.pids import wait_gone
 
 from .systemd import service as systemd
 
@@ -71,7 +72,7 @@ def wait_until_stopped(directory: Path) -> None:
     supervisor = run_dir.locked_by(run)
     if not supervisor or not run_dir.is_stopping(run):
         return
-    if not run_dir.wait_gone(supervisor, STOP_TIMEOUT_S):
+    if not wait_gone(supervisor, STOP_TIMEOUT_S):
         raise ClusterError(
             f"{directory}: this cluster is still stopping; `pybernetes down` forces it to"
         )

@@ -18,6 +18,7 @@ from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Kind
 from pybernetes.linux.files import allocate
+from pybernetes.linux.pids import wait_gone
 
 from . import activity
 
@@ -75,7 +76,7 @@ def wait_running(spec: ClusterSpec, name: str) -> None:
 def kill(spec: ClusterSpec, name: str) -> int:
     """Send SIGKILL; return the pid once the process is gone. Raises ClusterError."""
     pid = _send_signal(spec, name, signal.SIGKILL)
-    run_dir.wait_gone(pid, run_dir.KILL_TIMEOUT_S)
+    wait_gone(pid, run_dir.KILL_TIMEOUT_S)
     return pid
 
 

@@ -12,6 +12,7 @@ import pytest
 from dnslib import DNSRecord
 
 from pybernetes.cluster import control, run_dir
+from pybernetes.linux.pids import wait_gone
 from pybernetes.pytest import Pyb
 from tests.support.envtest import Environment
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -96,7 +97,7 @@ def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_facto
     assert run_dir.supervised() == {spec.data_dir}
     cluster.down()
     assert run_dir.supervised() == set()
-    assert run_dir.wait_gone(pid, 0)
+    assert wait_gone(pid, 0)
     cluster.down(purge=True)
     assert not spec.data_dir.exists()
 

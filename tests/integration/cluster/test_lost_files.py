@@ -11,7 +11,7 @@ import pytest
 
 from pybernetes.cluster import leftover_files, run_dir
 from pybernetes.cluster.remains import processes
-from pybernetes.linux.pids import read_proc_file
+from pybernetes.linux.pids import read_proc_file, wait_gone
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run
 from tests.support.traces import interfaces, traces
 from tests.support.waiting import until
@@ -90,7 +90,7 @@ def test_up_replaces_a_cluster_without_supervisor_and_files(cluster):
     run_dir.end([supervisor_of(cluster)], grace_s=0)
     wipe(cluster)
     assert cluster.up().startswith("Stopped an earlier cluster")
-    assert [pid for pid in old_pids if not run_dir.wait_gone(pid, 0)] == []
+    assert [pid for pid in old_pids if not wait_gone(pid, 0)] == []
     assert pod_names(cluster) == []
 
 
@@ -112,7 +112,7 @@ def test_an_interrupted_purge_of_a_duplicate_is_finished_without_the_original(cl
     shutil.rmtree(duplicate.data_dir / "run")
     duplicate.down(purge=True)
     assert not duplicate.data_dir.exists()
-    assert {pid for pid in pods if not run_dir.wait_gone(pid, 0)} == pods
+    assert {pid for pid in pods if not wait_gone(pid, 0)} == pods
 
 
 def test_purge_fails_if_it_leaves_files_that_may_be_the_users(cluster):
@@ -177,11 +177,11 @@ def test_down_waits_for_a_supervisor_that_is_starting(cluster):
     command = (PYBERNETES, "down", f"--data-dir={cluster.data_dir}")
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as down:
         down.stderr.readline()  # a progress report, or nothing if `down` has finished
-        if not run_dir.wait_gone(supervisor, 0):
+        if not wait_gone(supervisor, 0):
             os.kill(supervisor, signal.SIGCONT)
         output, _ = down.communicate()
     assert output.startswith(b"The cluster is down.")
-    assert run_dir.wait_gone(supervisor, 0)
+    assert wait_gone(supervisor, 0)
     assert traces(cluster.spec, set()) == []
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import load
+from pybernetes.linux.pids import wait_gone
 from tests.support.waiting import until
 
 WITHOUT_LINUX = (sys.executable, "-m", "tests.support.without_linux")
@@ -75,7 +76,7 @@ def test_a_cluster_survives_the_loss_of_a_service_and_its_supervisor_and_a_resta
         os.kill(*store("pid"), signal.SIGKILL)
         until(lambda: store("state", "detail"), ["ready", "killed by SIGKILL"])
         os.kill(supervisor := run_dir.locked_by(run), signal.SIGKILL)
-        assert run_dir.wait_gone(supervisor, 30)
+        assert wait_gone(supervisor, 30)
         output("pybernetes", "up", target)
         output("pybernetes", "down", target)
         output("pybernetes", "up", target, "--nodes=1")

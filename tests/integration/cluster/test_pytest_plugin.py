@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import run_dir
+from pybernetes.linux.pids import wait_gone
 from pybernetes.operations.in_docker.container import Container
 from tests.support.image_layers import archive, busybox
 
@@ -165,7 +166,7 @@ def test_killed_pytest_run_leaks_no_processes(pytester: pytest.Pytester) -> None
         supervisor = run_dir.locked_by(directory)
         run.send_signal(signal.SIGKILL)
     assert supervisor is not None
-    assert run_dir.wait_gone(supervisor, 20)
+    assert wait_gone(supervisor, 20)
     assert run_dir.running_pids(directory) == {}
 
 

@@ -16,8 +16,8 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, Node, Pod
 from pybernetes.client import connect
-from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.linux.pids import wait_gone
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, Pyb, Snapshot
 from pybernetes.testbed import settling, snapshot
@@ -364,4 +364,4 @@ def test_a_pool_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path: 
         (server,) = psutil.Process(parent.pid).children()
         parent.kill()
     until(lambda: list(tmp_path.iterdir()), [])
-    assert run_dir.wait_gone(server.pid, STALL_S)
+    assert wait_gone(server.pid, STALL_S)

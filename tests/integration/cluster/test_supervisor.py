@@ -13,6 +13,7 @@ import pytest
 import pybernetes
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.linux.pids import wait_gone
 from pybernetes.operations import faults
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
@@ -131,8 +132,8 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
         }
         cluster.up()
         # the old proxy exits once it has drained
-        assert run_dir.wait_gone(before["proxy"]["pid"], 60)
-        assert all(run_dir.wait_gone(each["pid"], 0) for each in before.values())
+        assert wait_gone(before["proxy"]["pid"], 60)
+        assert all(wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]  # no token: the plugin is still disabled

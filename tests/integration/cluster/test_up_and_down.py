@@ -14,6 +14,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, save
+from pybernetes.linux.pids import wait_gone
 from pybernetes.operations.up import bring_up
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
@@ -90,7 +91,7 @@ def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> No
         supervisor = run_dir.locked_by(cluster.data_dir / "run")
         assert supervisor is not None
         os.kill(supervisor, signal.SIGKILL)
-        assert run_dir.wait_gone(supervisor, 10)
+        assert wait_gone(supervisor, 10)
         with pytest.raises(ClusterError, match=r"--api-address.*run `pybernetes down`"):
             bring_up(cluster.data_dir, "", {"api_address": "127.0.0.2"}, 60)
         cluster.up()
@@ -98,7 +99,7 @@ def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> No
         assert set(second) == set(first)
         assert not set(second.values()) & set(first.values())
         for pid in first.values():
-            assert run_dir.wait_gone(pid, 10)
+            assert wait_gone(pid, 10)
     finally:
         cluster.down(purge=True)
 
@@ -203,7 +204,7 @@ def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
         supervisor = run_dir.locked_by(cluster.data_dir / "run")
         assert supervisor is not None
         owner.kill()
-    assert run_dir.wait_gone(supervisor, 30)
+    assert wait_gone(supervisor, 30)
     assert run_dir.running_pids(cluster.data_dir / "run") == {}
     assert "there is no such process" in failing(
         "up", f"--data-dir={cluster.data_dir}", "--owner=-1"

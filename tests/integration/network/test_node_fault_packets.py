@@ -12,6 +12,7 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import load
 from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
+from pybernetes.linux.pids import wait_gone
 from pybernetes.operations import faults as service_faults
 from pybernetes.services.proxy.core.firewall import fault_table
 from pybernetes.services.proxy.sync import snapshot
@@ -311,7 +312,7 @@ def test_a_fault_outlasts_a_handover_and_ends_for_the_old_proxy_too(lab):
             await finish(waiting)
 
     lab.serve_during(scenario)
-    assert run_dir.wait_gone(old_proxy, PATIENCE_S)
+    assert wait_gone(old_proxy, PATIENCE_S)
     faults = lab.record(*FAULTS["isolate from a node"])
     assert_enforced(lab, ways, faults)
     lab.record()

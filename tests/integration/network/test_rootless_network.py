@@ -19,6 +19,7 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.linux.pids import wait_gone
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults, status
 from pybernetes.pytest import Clusters, CommandError, Pyb
@@ -319,7 +320,7 @@ def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) ->
     faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
     assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
-    assert run_dir.wait_gone(old_proxy, WAIT_S)
+    assert wait_gone(old_proxy, WAIT_S)
     rootless.assert_pods_are_connected()
     assert before == [
         pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
@@ -362,7 +363,7 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
     # A server's parent is its shim, which stays outside the namespaces.
     shims = [parent_of(pid) for pid in servers]
     rootless.run("down")
-    assert [pid for pid in inside + shims if not run_dir.wait_gone(pid, WAIT_S)] == []
+    assert [pid for pid in inside + shims if not wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 

@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from pybernetes.cluster import run_dir
+from pybernetes.linux.pids import wait_gone
 from tests.support import local_containerd
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -111,7 +112,7 @@ def test_a_pod_that_down_stops_reaches_services_dns_and_the_api_server(kind, tmp
         links = interfaces(spec)
         if kind == "unsupervised":
             os.kill(supervisor := run_dir.locked_by(spec.run), signal.SIGKILL)
-            assert run_dir.wait_gone(supervisor, 60)
+            assert wait_gone(supervisor, 60)
         command("down")
         (note,) = spec.data_dir.glob("nodes/node-2/volumes/*/notes/last")
         assert note.read_text() == f"service {TLS_HANDSHAKE}\n"

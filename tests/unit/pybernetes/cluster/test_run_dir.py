@@ -10,6 +10,7 @@ import pytest
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux import pids
+from pybernetes.linux.pids import wait_gone
 
 SLEEPER = [sys.executable, "-S", "-c", "import time; time.sleep(600)"]
 IGNORES_SIGTERM = [
@@ -72,7 +73,7 @@ def test_only_one_supervisor_can_hold_the_lock(tmp_path: Path) -> None:
         with pytest.raises(ClusterError, match="is already running"):
             run_dir.lock(tmp_path)
         process.kill()
-        assert run_dir.wait_gone(process.pid, 5)
+        assert wait_gone(process.pid, 5)
     assert run_dir.locked_by(tmp_path) is None
 
 

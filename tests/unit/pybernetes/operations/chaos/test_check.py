@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from pybernetes.cluster import run_dir
+from pybernetes.linux.pids import wait_gone
 from pybernetes.operations.chaos.check import OUTPUT_BYTES_MAX, Check
 
 KUBECONFIG = Path("/cluster/kubeconfig")
@@ -23,7 +23,7 @@ async def test_a_check_that_takes_too_long_fails():
 
 async def test_a_check_leaves_no_process_behind():
     run = await Check("sleep 900 & echo $!; false", 60, KUBECONFIG).run()
-    assert run_dir.wait_gone(int(run.error.split()[-1]), 60)
+    assert wait_gone(int(run.error.split()[-1]), 60)
 
 
 async def test_the_check_runs_once_more_after_the_recovery():
