@@ -45,6 +45,9 @@ SIGNATURES = (
     "nodes/node-[0-9]*/*volumes",
     "nodes/node-[0-9]*/pods",
     "pki/checked.json",
+    "proxy/ingress-default.pem*",
+    "proxy/policies.json*",
+    "proxy/table.json*",
     "run/launch.json",
     "store-[0-9]*/member.json",
 )

@@ -69,6 +69,8 @@ def wait_ready(
     line = last_line(log)
     if line.startswith("pybernetes: "):  # an error for the user, not a crash
         raise ClusterError(line.removeprefix("pybernetes: "))
+    if not line:
+        raise ClusterError("the supervisor has exited, and has logged no reason")
     raise ClusterError(f"the supervisor has exited. The last line of {log}: {line}")
 
 

@@ -1,16 +1,14 @@
 """Adds nodes to a running cluster, or removes them."""
 
-import os
-import signal
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pybernetes.cluster import cleanup, fault_requests, hints, ports
+from pybernetes.cluster import cleanup, control, fault_requests, hints, ports
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import listeners
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError, NotFound
 
 if TYPE_CHECKING:
@@ -28,8 +26,7 @@ def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
     listening = listeners(replace(spec, nodes=running))
     spec = replace(spec, ports=ports.choose(spec, listening))
     certificates.Issuing(spec, is_running=True).wait()
-    save(spec)
-    os.kill(supervisor, signal.SIGUSR1)  # makes it reload the saved spec
+    control.change_spec(spec, supervisor)
     return spec
 
 

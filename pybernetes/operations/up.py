@@ -21,7 +21,6 @@ started. That record exists from `up` until `down`, even if the supervisor dies.
 """
 
 import os
-import signal
 import socket
 import time
 from collections.abc import Mapping, Sequence
@@ -53,7 +52,7 @@ from pybernetes.cluster.settings import (
     flag_of,
     format_flags,
 )
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
@@ -241,8 +240,7 @@ def _change_backups(
     """Change the backup schedule of a running cluster; return the saved spec."""
     saved = replace(saved, **{name: overrides[name] for name in overrides.keys() & BACKUP_SCHEDULE})
     save_backup_credentials(saved, overrides)
-    save(saved)
-    os.kill(supervisor_pid, signal.SIGUSR1)  # it reads cluster.json again
+    control.change_spec(saved, supervisor_pid)
     return saved
 
 

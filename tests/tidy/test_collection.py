@@ -13,6 +13,7 @@ RUN_BY_NAME = {
     "integration/cluster/inside_gvisor.py": "a test runs it in a sandbox",
     "integration/cluster/inside_unprivileged.py": "a test runs it in a container",
     "integration/workloads/guestbook_in_chromium.py": "`make browser` runs it",
+    "support/interrupted_clusters/play.py": "it has the text of a user's suite",
     "support/user_process.py": "tests run it as a user's own suite",
 }
 

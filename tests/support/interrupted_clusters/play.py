@@ -207,6 +207,8 @@ class Player:
                 path = data_dir
         self._deleted = str(path.relative_to(data_dir))
         self._shell.finish(self._shell.start("rm", "-rf", str(path)))
+        if path == data_dir and (data_dir / "cluster.json").exists():
+            self._deleted = "store-1"  # a running command has written the spec again
 
     def _start_again(self) -> None:
         up = self._shell.start(*self._up())

@@ -27,6 +27,7 @@ def files_in(directory):
     "paths",
     [
         {VOLUME},
+        {"proxy/table.json"},
         {PURGED, "cluster.json", "pki/ca.key", "store-1/member.json", "notes.txt"},
     ],
 )
