@@ -26,6 +26,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: web}
 spec:
+  nodeSelector: {kubernetes.io/hostname: node-1}  # the test removes node-2
   containers:
   - name: web
     image: nginx
