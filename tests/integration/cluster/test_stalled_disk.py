@@ -178,7 +178,7 @@ def start_traffic(cluster: LocalCluster) -> list[str]:
 
 
 def status_text(cluster: LocalCluster) -> str:
-    """Run `pybernetes status` as the cluster's owner, who alone may ask the supervisor."""
+    """Run `pybernetes status` as the cluster's owner, whose UID names the control socket."""
     as_owner = ("setpriv", f"--reuid={cluster.data_dir.stat().st_uid}")
     return attempt(*as_owner, PYBERNETES, "status", f"--data-dir={cluster.data_dir}").stdout
 
