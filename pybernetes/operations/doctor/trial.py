@@ -23,6 +23,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.engine.images import location
 from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.errors import ApiError
+from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 
 from .. import faults
@@ -60,10 +61,10 @@ def check_pod(spec: ClusterSpec | None) -> Check:
 def _run_detached(spec: ClusterSpec | None, result_pipe: int) -> int:
     """Run the trial, and write its check to a pipe as JSON."""
     os.setsid()
-    os.environ.setdefault(location.VARIABLE, location.PRIVATE)
     check = None
     try:
         with _temporary_data_dir(_choose_parent(spec)) as data_dir:
+            _keep_files_in(data_dir.parent)
             check = _start_pod(data_dir, _settings_like(spec))
     except (ClusterError, OSError) as error:
         cause = _one_line(str(error))
@@ -75,6 +76,15 @@ def _run_detached(spec: ClusterSpec | None, result_pipe: int) -> int:
     with suppress(BrokenPipeError):  # doctor has gone
         os.write(result_pipe, json.dumps(check).encode())
     return 0
+
+
+def _keep_files_in(directory: Path) -> None:
+    """Keep this process's clusters from creating files in the user's home."""
+    if not os.environ.get(location.VARIABLE):
+        os.environ[location.VARIABLE] = location.PRIVATE
+    # If there are other clusters, the user's registry must hide this one from their pods.
+    if not private_dirs.registered_directories():
+        os.environ["XDG_STATE_HOME"] = str(directory / "state")
 
 
 def _start_pod(data_dir: Path, settings: dict[str, Any]) -> Check:
@@ -162,6 +172,4 @@ def _locked(directory: Path) -> Iterator[None]:
 def _delete(directory: Path) -> None:
     data_dir = directory / DATA_DIR
     faults.run("down", "--purge", f"--data-dir={data_dir}")
-    if data_dir.exists():  # `up` failed before it had created a cluster
-        remove_tree(data_dir)
-    directory.rmdir()
+    remove_tree(directory)

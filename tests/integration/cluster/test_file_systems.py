@@ -83,6 +83,8 @@ def with_own_var_tmp(prefix):
     ],
 )
 def test_doctor_reports_what_fails_in_this_mode_and_leaves_nothing(user, mount, mode, expected):
+    # Every command caches bytecode here if the installation has none.
+    run("mkdir", user.home / "cache", prefix=user.prefix)
     files_before = sorted(user.home.iterdir())
     with remounted(user.home, mount):
         checks = failed_checks(prefix_for(user, mode))
