@@ -6,8 +6,9 @@ writes the markers, and the supervisor deletes each when its member is ready. A 
 marker nor data must get the data from a quorum of the others.
 """
 
-from contextlib import suppress
 from pathlib import Path
+
+from pybernetes.services.store.storage import markers
 
 from .plan import Process
 from .run_dir import remove_marker
@@ -15,11 +16,7 @@ from .spec import ClusterError, ClusterSpec
 
 MEMBER_FILE = "member.json"
 """A file present in every store member's data directory."""
-PARTS = ("wal/*.wal", "snapshots/*.snap")
-"""The patterns of a member's other data. Without its log, it would silently go back in time."""
-COMPLETE = "complete"
-"""A marker in a member's directory that has had all PARTS. A restored one has no log at first."""
-GUIDE = 'docs/backup.md, "Lost store data"'
+GUIDE = markers.GUIDE
 
 
 def allow_first_start(spec: ClusterSpec) -> None:
@@ -31,10 +28,6 @@ def allow_first_start(spec: ClusterSpec) -> None:
 def note_ready(spec: ClusterSpec, name: str) -> None:
     """Record that a process is ready: a store member has data from then on."""
     remove_marker(_marker(spec, name))
-    directory = spec.data_dir / name
-    if name in _members(spec) and _has_all_parts(directory):
-        with suppress(OSError):  # a full disk must not stop the supervisor
-            (directory / COMPLETE).touch()
 
 
 def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:
@@ -45,7 +38,7 @@ def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:
 
 
 def lost(spec: ClusterSpec) -> list[str]:
-    """Return the members that had data and have none now."""
+    """Return the members that have lost their data, or a part of it."""
     return [
         name
         for name in _members(spec)
@@ -67,14 +60,7 @@ def check(spec: ClusterSpec) -> None:
 
 def _has_data(spec: ClusterSpec, name: str) -> bool:
     directory = spec.data_dir / name
-    # A member that lags may be killed while it replaces its log. Other machines then repair it.
-    must_be_complete = not spec.machine and (directory / COMPLETE).exists()
-    has_lost_a_part = must_be_complete and not _has_all_parts(directory)
-    return (directory / MEMBER_FILE).exists() and not has_lost_a_part
-
-
-def _has_all_parts(directory: Path) -> bool:
-    return all(any(directory.glob(pattern)) for pattern in PARTS)
+    return (directory / MEMBER_FILE).exists() and not markers.has_lost_files(directory)
 
 
 def _members(spec: ClusterSpec) -> list[str]:

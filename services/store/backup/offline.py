@@ -14,6 +14,7 @@ from ..core.state import State
 from ..raft import membership
 from ..raft.journal import FIRST_INDEX, Journal
 from ..raft.membership import REGULAR, Batch
+from ..storage import markers
 from ..storage.directory import WrongDirectory, read_owner
 from ..storage.disk import NoFsyncDisk
 from ..storage.snapshots import BrokenSnapshot, SnapshotFiles
@@ -51,6 +52,8 @@ def replay(directory: Path, name: str) -> Replayed:
     with temporary_directory(
         prefix=f"{directory.name}.", suffix=".partial", parent=directory.parent
     ) as copy_directory:
+        for marker in directory.glob(f"*{markers.SUFFIX}"):  # first, as the files only get newer
+            (copy_directory / marker.name).touch()
         for subdirectory in (WAL, SNAPSHOTS):
             (copy_directory / subdirectory).mkdir()
             for file in (directory / subdirectory).glob("*"):  # copytree would hide the errno
@@ -70,7 +73,7 @@ def replay(directory: Path, name: str) -> Replayed:
                 )
             for payload, _index, _term in entries:
                 _apply_entry(state, payload)
-        except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
+        except (BrokenSnapshot, CorruptLog, markers.DataLost, UnknownFormat) as error:
             raise WrongDirectory(str(error).replace(str(copy_directory), str(directory))) from None
     if not entries:
         return Replayed(state, head.term, head.index, written_s)

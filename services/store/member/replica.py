@@ -74,7 +74,7 @@ class Replica:
         limits: LogLimits,
         space: Space | None = None,
     ) -> None:
-        """Load the snapshot and the log. Raises CorruptLog or BrokenSnapshot."""
+        """Load the snapshot and the log. Raises CorruptLog, BrokenSnapshot or DataLost."""
         self._config = config
         self._owner = owner = origin.owner
         self._directory = directory

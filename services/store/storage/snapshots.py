@@ -18,6 +18,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core import snapshot
 from ..core.snapshot import CorruptSnapshot, Head
 from ..core.state import State
+from . import markers
 from .disk import DAMAGE_ADVICE, Disk, File, writing
 from .limits import LOG_LIMITS, LogLimits
 
@@ -48,6 +49,7 @@ class SnapshotFiles:
     """The snapshots of one member; normally one."""
 
     def __init__(self, disk: Disk, directory: Path, limits: LogLimits = LOG_LIMITS) -> None:
+        """Find the newest snapshot. Raises DataLost."""
         disk.make_directory(directory)
         self.disk = disk
         self.directory = directory
@@ -60,6 +62,9 @@ class SnapshotFiles:
             key=lambda file: file.index,
             default=None,
         )
+        newest_index = self.newest.index if self.newest else 0
+        markers.check(disk, directory, newest_index)
+        markers.update(disk, directory, newest_index)
 
     def load(self) -> tuple[Head, State] | None:
         """Read the newest snapshot; None if there is none. Raises BrokenSnapshot."""
@@ -151,6 +156,7 @@ class SnapshotFiles:
         disk.replace(path, final_path)
         disk.sync_directory(self.directory)
         self.newest = SnapshotFile(final_path, index, term)
+        markers.update(disk, self.directory, index)
         for other in disk.files(self.directory, SUFFIX):
             if other != final_path:
                 disk.unlink(other)

@@ -16,6 +16,7 @@ from typing import NoReturn
 
 from pybernetes.primitives.dataclass import dataclass
 
+from . import markers
 from .disk import DAMAGE_ADVICE, Disk, DiskFailed, File
 from .limits import LOG_LIMITS
 
@@ -100,13 +101,17 @@ class Wal:
     def replay(self, visit: Callable[[Record], None]) -> bool:
         """Visit every record, oldest first, and repair a torn tail; return whether a log existed.
 
-        Raises CorruptLog.
+        Raises CorruptLog or DataLost.
         """
         disk = self._disk
         segments = disk.files(self._directory, SUFFIX)
+        unfinished = None
         if segments and not _is_initialized(disk.read(segments[-1]), segments[-1]):
-            disk.unlink(segments.pop())  # a crash while the segment was being created
+            unfinished = segments.pop()  # a crash while the segment was being created
         numbers = [int(path.stem) for path in segments]
+        markers.check(disk, self._directory, max(numbers, default=0))
+        if unfinished:
+            disk.unlink(unfinished)
         if numbers and numbers != list(range(numbers[0], numbers[0] + len(numbers))):
             raise CorruptLog(f"{self._directory}: segments are missing: found {numbers}")
         valid_bytes = 0
@@ -122,6 +127,7 @@ class Wal:
         if segments:
             self._open(numbers[-1], valid_bytes)
             self._make_durable()
+            markers.update(disk, self._directory, self._segment_number)
         return bool(segments)
 
     def _make_durable(self) -> None:
@@ -143,6 +149,7 @@ class Wal:
             start = segment_start(self._segment_number, index, term)
             self.append(b"".join(record.encode() for record in (start, vote)))
             self._disk.sync_directory(self._directory)
+            markers.update(self._disk, self._directory, self._segment_number)
         except OSError as error:
             self._close_and_raise(error)
 

@@ -216,13 +216,14 @@ def shell(cluster, script):
 
 @pytest.mark.invariant
 @pytest.mark.needs("etcdctl")
-def test_startup_fails_after_store_data_loss_and_documented_recovery_works(tmp_path):
+@pytest.mark.parametrize("lost", ["store-2", "store-2/wal"])
+def test_startup_fails_after_store_data_loss_and_documented_recovery_works(tmp_path, lost):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         data_dir_flag = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "kept")
         shell(cluster, "Back up")
         cluster.down()
-        shutil.rmtree(cluster.data_dir / "store-2")
+        shutil.rmtree(cluster.data_dir / lost)
         assert "store-2 failed to start" in failing("up", data_dir_flag)
         cluster.kubectl("get", "configmap", "kept")
         shell(cluster, "Replace store-2")

@@ -15,6 +15,12 @@ VOTE = Record(Kind.VOTE, 0, 1, b"m1")
 RESERVES = pytest.mark.parametrize("reserve_bytes", [0, 3_000, 100_000])
 
 
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    (path := tmp_path / "wal").mkdir()
+    return path
+
+
 def write_log(directory: Path, reserve_bytes: int = 0) -> Path:
     wal = Wal(SystemDisk(), directory, reserve_bytes)
     assert not wal.replay(lambda record: None)
@@ -34,109 +40,109 @@ def replay_entries(directory: Path) -> list[Record]:
 
 
 @RESERVES
-def test_appended_records_are_replayed(tmp_path: Path, reserve_bytes: int) -> None:
-    write_log(tmp_path, reserve_bytes)
-    assert replay_entries(tmp_path) == ENTRIES
+def test_appended_records_are_replayed(directory: Path, reserve_bytes: int) -> None:
+    write_log(directory, reserve_bytes)
+    assert replay_entries(directory) == ENTRIES
 
 
-def test_only_the_newest_segment_is_preallocated(tmp_path: Path) -> None:
-    unpadded_size = write_log(tmp_path).stat().st_size
-    wal = Wal(SystemDisk(), tmp_path, reserve_bytes=100_000)
+def test_only_the_newest_segment_is_preallocated(directory: Path) -> None:
+    unpadded_size = write_log(directory).stat().st_size
+    wal = Wal(SystemDisk(), directory, reserve_bytes=100_000)
     wal.replay(lambda record: None)
     wal.append(ENTRIES[0].encode())
-    sizes = {path.stem: path.stat().st_size for path in tmp_path.glob("*.wal")}
+    sizes = {path.stem: path.stat().st_size for path in directory.glob("*.wal")}
     assert sizes == {f"{1:016d}": unpadded_size + 729 + 100_000}
     wal.append(ENTRIES[0].encode())
     wal.begin(11, 1, VOTE)
     wal.append(b"x" * 25_001)
     wal.close()
-    sizes = {path.stem: path.stat().st_size for path in tmp_path.glob("*.wal")}
+    sizes = {path.stem: path.stat().st_size for path in directory.glob("*.wal")}
     assert sizes == {f"{1:016d}": unpadded_size + 2 * 729, f"{2:016d}": 63 + 100_000}
 
 
 @pytest.mark.parametrize("lost", [1, 20, 699, 703, 728])
-def test_truncated_last_record_is_dropped_and_appends_continue(tmp_path: Path, lost: int) -> None:
-    path = write_log(tmp_path)
+def test_truncated_last_record_is_dropped_and_appends_continue(directory: Path, lost: int) -> None:
+    path = write_log(directory)
     path.write_bytes(path.read_bytes()[:-lost])
-    assert replay_entries(tmp_path) == ENTRIES[:-1]
-    wal = Wal(SystemDisk(), tmp_path)
+    assert replay_entries(directory) == ENTRIES[:-1]
+    wal = Wal(SystemDisk(), directory)
     wal.replay(lambda record: None)
     wal.append(ENTRIES[-1].encode())
     wal.close()
-    assert replay_entries(tmp_path) == ENTRIES
+    assert replay_entries(directory) == ENTRIES
 
 
 @RESERVES
-def test_unwritten_sectors_are_treated_as_a_torn_tail(tmp_path: Path, reserve_bytes: int) -> None:
-    path = write_log(tmp_path, reserve_bytes)
+def test_unwritten_sectors_are_treated_as_a_torn_tail(directory: Path, reserve_bytes: int) -> None:
+    path = write_log(directory, reserve_bytes)
     data = path.read_bytes().rstrip(b"\0")
     for tail in (0, 1, 28, 29, 600, 4_096):
         path.write_bytes(data[:-600] + bytes(600 + tail))
-        assert replay_entries(tmp_path) == ENTRIES[:-1]
+        assert replay_entries(directory) == ENTRIES[:-1]
         path.write_bytes(data + bytes(tail))
-        assert replay_entries(tmp_path) == ENTRIES
+        assert replay_entries(directory) == ENTRIES
 
 
 @pytest.mark.sampled
 @RESERVES
 @pytest.mark.parametrize("at", [3, 40, 1_000, -1, -705, -720, -1_400])
 def test_corrupt_byte_is_rejected_with_its_offset(
-    tmp_path: Path, at: int, reserve_bytes: int
+    directory: Path, at: int, reserve_bytes: int
 ) -> None:
-    path = write_log(tmp_path, reserve_bytes)
+    path = write_log(directory, reserve_bytes)
     data = bytearray(path.read_bytes())
     data[at if at >= 0 else len(data.rstrip(b"\0")) + at] ^= 0x10
     path.write_bytes(data)
     with pytest.raises(CorruptLog, match=r"byte \d+: .*checksum"):
-        replay_entries(tmp_path)
+        replay_entries(directory)
 
 
-def test_torn_record_before_another_segment_is_rejected(tmp_path: Path) -> None:
-    path = write_log(tmp_path)
-    wal = Wal(SystemDisk(), tmp_path)
+def test_torn_record_before_another_segment_is_rejected(directory: Path) -> None:
+    path = write_log(directory)
+    wal = Wal(SystemDisk(), directory)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.close()
     path.write_bytes(path.read_bytes()[:-5])
     with pytest.raises(CorruptLog, match="later segments exist"):
-        replay_entries(tmp_path)
+        replay_entries(directory)
 
 
-def test_missing_segment_is_rejected(tmp_path: Path) -> None:
-    path = write_log(tmp_path)
-    wal = Wal(SystemDisk(), tmp_path)
+def test_missing_segment_is_rejected(directory: Path) -> None:
+    path = write_log(directory)
+    wal = Wal(SystemDisk(), directory)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.begin(11, 1, VOTE)
     wal.close()
-    (tmp_path / f"{int(path.stem) + 1:016d}.wal").unlink()
+    (directory / f"{int(path.stem) + 1:016d}.wal").unlink()
     with pytest.raises(CorruptLog, match="segments are missing"):
-        replay_entries(tmp_path)
+        replay_entries(directory)
 
 
-def test_only_whole_segments_before_the_index_are_deleted(tmp_path: Path) -> None:
-    write_log(tmp_path)
-    wal = Wal(SystemDisk(), tmp_path)
+def test_only_whole_segments_before_the_index_are_deleted(directory: Path) -> None:
+    write_log(directory)
+    wal = Wal(SystemDisk(), directory)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.append(Record(Kind.ENTRY, 12, 1, b"x").encode())
     wal.begin(12, 1, VOTE)
     wal.delete_before(11)
     wal.close()
-    assert len(list(tmp_path.glob("*.wal"))) == 2
-    assert [record.index for record in replay_entries(tmp_path)] == [12]
+    assert len(list(directory.glob("*.wal"))) == 2
+    assert [record.index for record in replay_entries(directory)] == [12]
 
 
 @RESERVES
 def test_deletion_keeps_a_segment_until_the_next_one_has_begun(
-    tmp_path: Path, reserve_bytes: int
+    directory: Path, reserve_bytes: int
 ) -> None:
     """`delete_before` runs on the WAL's thread, and can see any part of an inline `begin`."""
-    first = write_log(tmp_path, reserve_bytes)
-    wal = Wal(SystemDisk(), tmp_path, reserve_bytes)
+    first = write_log(directory, reserve_bytes)
+    wal = Wal(SystemDisk(), directory, reserve_bytes)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
-    second = tmp_path / f"{2:016d}.wal"
+    second = directory / f"{2:016d}.wal"
     written = second.read_bytes()
     for size in range(len(segment_start(2, 11, 1).encode())):
         second.write_bytes(written[:size])
@@ -145,7 +151,7 @@ def test_deletion_keeps_a_segment_until_the_next_one_has_begun(
     second.write_bytes(written)
     wal.delete_before(11)
     wal.close()
-    assert list(tmp_path.glob("*.wal")) == [second]
+    assert list(directory.glob("*.wal")) == [second]
 
 
 def test_replay_syncs_records_left_by_a_killed_process() -> None:
@@ -190,13 +196,14 @@ def test_failed_write_closes_the_wal() -> None:
 
 
 @pytest.mark.parametrize("kept", [0, 2, 35, 60])
-def test_segment_with_incomplete_initial_records_is_deleted(tmp_path: Path, kept: int) -> None:
-    write_log(tmp_path)
-    wal = Wal(SystemDisk(), tmp_path)
+def test_segment_with_incomplete_initial_records_is_deleted(directory: Path, kept: int) -> None:
+    write_log(directory)
+    wal = Wal(SystemDisk(), directory)
     wal.replay(lambda record: None)
     wal.begin(11, 1, VOTE)
     wal.close()
-    path = tmp_path / f"{2:016d}.wal"
+    path = directory / f"{2:016d}.wal"
     path.write_bytes(path.read_bytes()[:kept])
-    assert replay_entries(tmp_path) == ENTRIES
+    directory.with_name("wal-2.newest").rename(directory.with_name("wal-1.newest"))
+    assert replay_entries(directory) == ENTRIES
     assert not path.exists()
