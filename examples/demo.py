@@ -20,7 +20,7 @@ from typing import Any
 import aiohttp
 import yaml
 from demo_api import Api, DemoError
-from demo_diagnosis import Diagnosis, Stuck
+from demo_diagnosis import HOPELESS, Diagnosis, Stuck
 
 from pybernetes.cluster import control, fault_record, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
@@ -114,6 +114,13 @@ async def wait_for_replicas(url: str, except_pod: str = "") -> None:
         if len(pods - {except_pod}) >= REPLICAS:
             return
         await asyncio.sleep(POLL_S)
+
+
+async def replace_stuck_pods(api: Api) -> None:
+    """Delete the pods that an earlier run could not start. Their back-off may last minutes."""
+    for app in ("guestbook-db", "guestbook"):
+        if count := await api.delete_waiting_pods(app, (*HOPELESS, "ErrImagePull")):
+            print(f"Deleted {count} of {app}'s pods, which an earlier run could not start.")
 
 
 async def deploy(api: Api, manifests: list[dict[str, Any]]) -> str:
@@ -329,6 +336,7 @@ async def run_steps(
     manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
     if restriction:
         manifests = [without_volumes(manifest) for manifest in manifests]
+    await replace_stuck_pods(api)
     url = await diagnosis.watch(deploy(api, manifests))
     pod = await show_load_balancing(url)
     await diagnosis.watch(delete_web_pod(api, url, pod))

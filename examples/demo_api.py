@@ -4,7 +4,7 @@ import json
 import ssl
 import tempfile
 from base64 import b64decode
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from pathlib import Path
@@ -121,12 +121,26 @@ class Api:
                     return
         raise DemoError(f"the watch ended before pod/{name} was replaced")
 
-    async def nodes_of(self, app: str) -> list[str]:
-        """Return the node of each of an application's pods, except those that are being deleted."""
+    async def delete_waiting_pods(self, app: str, reasons: Collection[str]) -> int:
+        """Delete the pods with a container that waits for one of the reasons; return how many."""
+        stuck = [pod for pod in await self._pods_of(app) if _waiting_reasons(pod) & set(reasons)]
+        for pod in stuck:
+            # Without a grace period, the pod is gone on return, so nothing reports its old status.
+            path = f"/api/v1/namespaces/{NAMESPACE}/pods/{pod['metadata']['name']}"
+            async with self.http.delete(path, params={"gracePeriodSeconds": 0}) as response:
+                if response.status != HTTPStatus.NOT_FOUND:
+                    await raise_on_error(response)
+        return len(stuck)
+
+    async def _pods_of(self, app: str) -> list[dict[str, Any]]:
         path = f"/api/v1/namespaces/{NAMESPACE}/pods"
         async with self.http.get(path, params={"labelSelector": f"app={app}"}) as response:
             await raise_on_error(response)
-            pods = json.loads(await response.text())["items"]
+            return list(json.loads(await response.text())["items"])
+
+    async def nodes_of(self, app: str) -> list[str]:
+        """Return the node of each of an application's pods, except those that are being deleted."""
+        pods = await self._pods_of(app)
         staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
         return [pod["spec"].get("nodeName", "") for pod in staying]
 
@@ -200,6 +214,11 @@ class Api:
         """Delete a pod, as `kubectl delete pod` does."""
         async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
             await raise_on_error(response)
+
+
+def _waiting_reasons(pod: dict[str, Any]) -> set[str]:
+    statuses = pod["status"].get("containerStatuses", ())
+    return {status["state"].get("waiting", {}).get("reason", "") for status in statuses}
 
 
 def _is_ready(resource: dict[str, Any]) -> bool:

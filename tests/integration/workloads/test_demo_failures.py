@@ -1,5 +1,6 @@
 """The demo names the cause when it cannot go on, and prints no traceback."""
 
+import re
 import sys
 
 import pytest
@@ -8,6 +9,7 @@ from tests.support.local_cluster import attempt
 from tests.support.paths import ROOT
 
 DEMO = (sys.executable, ROOT / "examples/demo.py")
+WEB_POD = re.compile(r"guestbook-[a-z0-9]{6,}-[a-z0-9]{5}")
 
 
 @pytest.mark.needs("root")
@@ -28,6 +30,17 @@ def test_a_wait_that_cannot_succeed_ends_with_its_cause(lab, flags, cause):
     assert cause in result.stderr
     assert "did not finish within" not in result.stderr
     assert "Traceback" not in result.stderr
+
+
+@pytest.mark.needs("root")
+@pytest.mark.timeout(300)
+def test_a_rerun_does_not_report_the_pods_of_the_failed_run(lab):
+    machine = lab.add("laptop")
+    machine.pybernetes("up", "--runtime=process", "--images=always")
+    first, second = (machine.attempt(*DEMO, machine.spec.kubeconfig).stderr for _ in range(2))
+    first_pods, second_pods = (set(WEB_POD.findall(output)) for output in (first, second))
+    assert first_pods and second_pods, (first, second)
+    assert first_pods & second_pods == set()
 
 
 @pytest.mark.parametrize(
