@@ -13,6 +13,9 @@ from pathlib import Path
 from . import run_dir
 from .errors import ClusterError
 
+PROCESS_RECORDS = ("run/*.pid", "nodes/*/pods/*/sandbox.json")
+"""The patterns of the files that show running services and pods. `down` deletes them."""
+
 
 class DisplacedError(ClusterError):
     """A data directory cannot be used in its new place."""
@@ -41,9 +44,9 @@ def locate(directory: Path, recorded: Path) -> Path:
     """Return the path by which a cluster knows its data directory. Raises DisplacedError.
 
     `directory` is where the data is, and `recorded` is the path in its cluster.json. A cluster may
-    move freely if it has neither pid files nor containers in an engine.
+    move freely if it has neither PROCESS_RECORDS nor containers in an engine.
     """
-    if any(directory.glob("run/*.pid")):
+    if any(any(directory.glob(pattern)) for pattern in PROCESS_RECORDS):
         cause = "before `pybernetes down` had stopped the cluster"
     elif any(any(directory.glob(f"nodes/*/{runtime}/*")) for runtime in ("docker", "cri")):
         cause = "while a container engine keeps the containers of its pods"

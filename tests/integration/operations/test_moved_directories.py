@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.engine.container import Container
 from tests.support.local_cluster import run
 from tests.support.waiting import until
 
@@ -78,6 +79,19 @@ def test_a_copy_leaves_its_original_alone_and_a_moved_cluster_keeps_its_data(
         moved.up()
         until(lambda: f"{volume} is missing" in json.dumps(moved.local.kubectl_json("get", "ev")))
         assert not volume.exists()
+
+
+def test_a_copy_without_its_run_directory_leaves_the_pods_of_its_original_alone(
+    tmp_path: Path,
+) -> None:
+    with ExitStack() as stack:
+        original = stopped_writer(stack, tmp_path / "original", "process")
+        (path,) = original.local.data_dir.glob("nodes/*/pods/*/containers/writer/*")
+        copy = copied(stack, original, tmp_path / "copy")
+        shutil.rmtree(copy.local.data_dir / "run")
+        output = copy.run("down", "--purge")
+        assert Container(path).running()
+        assert "The duplicate is deleted." in output
 
 
 @pytest.mark.docker

@@ -10,7 +10,12 @@ from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.operations.in_docker import container
 
-TIES = ["run/store-1.pid", "nodes/node-1/docker/uid", "nodes/node-2/cri/uid"]
+TIES = [
+    "run/store-1.pid",
+    "nodes/node-1/pods/uid/sandbox.json",
+    "nodes/node-1/docker/uid",
+    "nodes/node-2/cri/uid",
+]
 
 
 def tied(directory: Path, file: str) -> Path:
