@@ -39,7 +39,8 @@ def test_a_rerun_does_not_report_the_pods_of_the_failed_run(lab):
     machine.pybernetes("up", "--runtime=process", "--images=always")
     first, second = (machine.attempt(*DEMO, machine.spec.kubeconfig).stderr for _ in range(2))
     first_pods, second_pods = (set(WEB_POD.findall(output)) for output in (first, second))
-    assert first_pods and second_pods, (first, second)
+    assert first_pods, first
+    assert second_pods, second
     assert first_pods & second_pods == set()
 
 

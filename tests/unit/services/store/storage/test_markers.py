@@ -42,7 +42,8 @@ async def write_member(disk: Disk, directory: Path) -> None:
 
 @pytest.fixture
 async def member(tmp_path: Path) -> Path:
-    (directory := tmp_path / "store-1").mkdir()
+    directory = tmp_path / "store-1"
+    directory.mkdir()
     await write_member(SystemDisk(), directory)
     write_owner(SystemDisk(), directory, Owner(FORMAT, "1", "1", "store-1"))
     return directory

@@ -17,7 +17,8 @@ RESERVES = pytest.mark.parametrize("reserve_bytes", [0, 3_000, 100_000])
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
-    (path := tmp_path / "wal").mkdir()
+    path = tmp_path / "wal"
+    path.mkdir()
     return path
 
 
