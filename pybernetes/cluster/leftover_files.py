@@ -5,8 +5,11 @@ services may write new files while it runs. Such *leftover files* may be deleted
 provably ours, because `--data-dir` may name any directory by mistake.
 """
 
+import binascii
 import os
 import stat
+from base64 import b64decode
+from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -71,7 +74,7 @@ def are_ours(directory: Path) -> bool:
         return False
     if _has_any(directory, SIGNATURES) or _has_our_log(directory):
         return True
-    return not any(map(_has_content, own_entries))
+    return _has_our_certificate(directory) or not any(map(_has_content, own_entries))
 
 
 def entries(directory: Path) -> list[Path]:
@@ -107,6 +110,16 @@ def _has_our_log(directory: Path) -> bool:
             with log.open("rb") as file:
                 head = file.read(LOG_HEAD_BYTES)
             if not head or b"pybernetes" in head:  # each line names its program
+                return True
+    return False
+
+
+def _has_our_certificate(directory: Path) -> bool:
+    """Return whether a certificate names our CA, whose common name is "pybernetes"."""
+    for file in filter(Path.is_file, directory.glob("pki/*.crt")):
+        lines = file.read_bytes().splitlines()
+        with suppress(binascii.Error):  # not PEM
+            if b"pybernetes" in b64decode(b"".join(lines[1:-1])):
                 return True
     return False
 

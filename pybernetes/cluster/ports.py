@@ -88,7 +88,7 @@ def free_port(assigned: Collection[int] = (), claims: list[socket.socket] | None
     is free.
     """
     for port in islice(_candidate_ports(), len(PORT_RANGE)):
-        if port in assigned:
+        if port in assigned or port == KUBELET_PORT:  # a node takes that one without reserving it
             continue
         with socket.socket() as probe:
             try:

@@ -7,8 +7,6 @@ from contextlib import asynccontextmanager, suppress
 from decimal import Decimal
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.client import KubeconfigError
-from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import fault_record
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
@@ -20,6 +18,8 @@ from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.rules.pod_resources import CPU, MEMORY, Amounts, amounts, requested
 from pybernetes.services.nodeagent.core.node.report import memory_of
+
+from . import admin
 
 PODS_NAMED_MAX = 20
 """How many of a node's pods an error names, the largest first."""
@@ -150,7 +150,7 @@ async def _get_nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
 @asynccontextmanager
 async def _connect(spec: ClusterSpec) -> AsyncIterator[ObjectsClient]:
     try:
-        async with connect(spec.kubeconfig) as client:
+        async with admin.connect(spec) as client:
             yield client
-    except (ApiError, KubeconfigError) as error:
+    except (ApiError, OSError) as error:
         raise ClusterError(f"cannot read the nodes and their pods: {error}") from error

@@ -40,8 +40,6 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
         return
     import asyncio  # most runs of `up` do not need it
 
-    from pybernetes.client import KubeconfigError
-
     from . import stranded_volumes
 
     names = [spec.node_name(number) for number in numbers]
@@ -49,7 +47,7 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
     fault_requests.forget_nodes(spec, names)
     try:
         stranded = asyncio.run(_delete_from_api(spec, names))
-    except (ApiError, KubeconfigError) as error:
+    except (ApiError, OSError) as error:
         raise ClusterError(
             f"cannot delete the Node objects of the removed nodes: {error}"
         ) from error
@@ -63,11 +61,9 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
 async def _delete_from_api(spec: ClusterSpec, names: Sequence[str]) -> "list[PersistentVolume]":
     """Delete Nodes and their pods; return the PVs that this strands."""
-    from pybernetes.client.connect import connect
+    from . import admin, stranded_volumes
 
-    from . import stranded_volumes
-
-    async with connect(spec.kubeconfig) as client:
+    async with admin.connect(spec) as client:
         stranded = await stranded_volumes.read(client, names)
         await delete_nodes(client, names)
     return stranded

@@ -17,13 +17,10 @@ from typing import Final
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Node, Pod, Secret, ServiceAccount
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import plan
 from pybernetes.cluster.pki import phases
 from pybernetes.cluster.pki.phases import CA, DONE, DROP, SIGN, TOKEN_KEY, TRUST, State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
-from pybernetes.component.rpc.channel import dial
-from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import node_agents
 from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.conditions import is_ready
@@ -31,6 +28,7 @@ from pybernetes.primitives.phrases import format_names
 from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
+from .. import admin
 from . import dependents, keys
 from .dependents import NAMES_MAX
 from .peers import Peers
@@ -47,10 +45,8 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors
 async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
     """Yield a procedure whose client reloads the admin's certificate files as they change."""
     await asyncio.to_thread(keys.install, spec)  # completes an interrupted installation, if any
-    access = plan.grpc_access(spec)
-    tls = TlsFiles.of_admin(spec.pki)
-    async with dial(access["address"], tls) as channel:
-        yield Procedure(spec, ObjectsClient(channel, field_manager="pybernetes-rotate"), timeout_s)
+    async with admin.connect(spec, field_manager="pybernetes-rotate") as client:
+        yield Procedure(spec, client, timeout_s)
 
 
 class Procedure:

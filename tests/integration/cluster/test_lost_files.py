@@ -147,6 +147,13 @@ def test_a_cluster_that_has_lost_only_its_spec_can_be_stopped_and_repaired(clust
     assert pod_names(cluster) == ["pod/sleeper"]
 
 
+def test_a_node_starts_pods_after_its_directory_is_deleted(cluster):
+    cluster.up()
+    attempt("rm", "-rf", cluster.data_dir / "nodes")
+    start_with_a_pod(cluster)
+    assert pod_names(cluster) == ["pod/sleeper"]
+
+
 def test_up_waits_for_a_supervisor_that_is_stopping(cluster):
     start_with_a_pod(cluster)
     old_supervisor = supervisor_of(cluster)

@@ -193,7 +193,7 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("FailedCreatePodSandBox", f"Failed to create pod sandbox: {message}")
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, grace_s=0)  # their sandbox is gone
-        await in_thread(files.path.mkdir, exist_ok=True, mode=0o700)
+        await in_thread(files.path.mkdir, parents=True, exist_ok=True, mode=0o700)
         self._engine.prepare()  # the process that forks shims starts during the network setup
         record = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")

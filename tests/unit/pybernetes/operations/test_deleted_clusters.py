@@ -4,6 +4,7 @@ import pytest
 
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.cluster.leftover_files import PURGED
+from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.operations.purge import clear_deleted_cluster
 
 pytestmark = pytest.mark.invariant
@@ -43,6 +44,14 @@ def test_the_files_that_services_have_written_during_the_deletion_are_deleted(tm
     (tmp_path / "logs/node-1.log").write_text(log)
     clear_deleted_cluster(tmp_path)
     assert files_in(tmp_path) == set()
+
+
+@pytest.mark.parametrize(("ca_name", "is_deleted"), [("pybernetes", True), ("kubernetes", False)])
+def test_a_certificate_is_deleted_only_if_our_ca_has_issued_it(tmp_path, ca_name, is_deleted):
+    make_ca(tmp_path / "pki", name=ca_name)
+    (tmp_path / "pki/ca.key").unlink()
+    clear_deleted_cluster(tmp_path)
+    assert files_in(tmp_path) == (set() if is_deleted else {"pki/ca.crt"})
 
 
 def test_former_mount_points_are_deleted(tmp_path):
