@@ -12,7 +12,7 @@ import pytest
 from pybernetes.services.store.core import watch
 from pybernetes.services.store.member import leader_tasks
 from pybernetes.services.store.raft import engine, journal, library, node, reads
-from pybernetes.services.store.storage import snapshots, wal
+from pybernetes.services.store.storage import markers, snapshots, wal
 from tests.support import disk
 from tests.support.simulated_store.run import Failed, run
 from tests.support.simulated_store.truth import Violation
@@ -168,7 +168,7 @@ def fails(seed: int) -> bool:
     except Failed as failure:
         causes: Any = failure.__cause__
         print(f"seed {seed}: {causes!r}")
-        if causes.subgroup((Violation, snapshots.BrokenSnapshot)) is None:
+        if causes.subgroup((Violation, snapshots.BrokenSnapshot, markers.DataLost)) is None:
             raise  # not a detected violation, so a bug in this test file
         return True
     finally:
