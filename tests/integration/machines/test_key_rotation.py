@@ -57,7 +57,7 @@ def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str
     assert b"PRIVATE" not in b"".join(map(base64.b64decode, secret["data"].values()))
     late.pybernetes("join", b.address, f"--token={join_token}", "--runtime=process")
     wait_until_ready(a, late)
-    assert "default/b, default/w" in error_of(a, "rotate", "finish")
+    assert "default/b and default/w" in error_of(a, "rotate", "finish")
     a.pybernetes("rotate", "finish", "--force")
 
     assert len({pki(machine, "ca.crt") for machine in machines}) == 1
@@ -81,7 +81,7 @@ def test_an_offline_machine_blocks_rotation_until_it_returns_or_is_removed(lab: 
     a.kubectl("create", "secret", "generic", "-n", "kube-system", *forged)
     c.power_off()
     worker.power_off()
-    assert "to install the keys: c, w (if" in error_of(a, "rotate", "start", "--timeout=15")
+    assert "to install the keys: c and w (if" in error_of(a, "rotate", "start", "--timeout=15")
     assert status(b)["rotation"]["phase"] == "trust"
     c.boot()
     c.pybernetes("up")

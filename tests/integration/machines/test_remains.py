@@ -141,7 +141,17 @@ def state(machine: Machine) -> set[str]:
 
 
 def assert_returns_to(machine: Machine, before: set[str]) -> None:
-    until(lambda: sorted(state(machine) ^ before), [])
+    def difference() -> list[str]:
+        now = state(machine)
+        lost = {line for line in before - now if not is_deleted_mount_point(line)}
+        return sorted((now - before) | lost)
+
+    until(difference, [])
+
+
+def is_deleted_mount_point(line: str) -> bool:
+    """A machine inherits the mounts of other tests' containers, which end with their directory."""
+    return line.startswith("mount ") and not os.path.exists(line.removeprefix("mount "))
 
 
 def kill_programs(machine: Machine, spared: set[int], *, with_shims: bool = True) -> None:

@@ -433,7 +433,8 @@ def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
         machine.kubectl("create", "--raw", kind.collection(namespace), "-f", "-", stdin=text)
     before = versions()
     assert "The package has changed" in machine.pybernetes("up")
-    assert versions() == before
+    after = versions()  # a release may add built-in roles
+    assert {key: after.get(key) for key in before} == before
 
 
 def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):
