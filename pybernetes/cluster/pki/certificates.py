@@ -138,8 +138,7 @@ def replace_deleted(spec: ClusterSpec) -> None:
     """
     if spec.worker:
         return
-    if not spec.pki.exists():
-        raise _lost(spec.pki)
+    _require_directory(spec)
     recorded = [Path(path) for path, *_ in _last_check(spec).get("files", ())]
     if all(path.exists() for path in recorded):
         return
@@ -148,6 +147,12 @@ def replace_deleted(spec: ClusterSpec) -> None:
         if not (spec.pki / SIGNING_KEY).exists():
             raise _lost(spec.pki / SIGNING_KEY)
     Issuing(spec, is_running=True).wait()
+
+
+def _require_directory(spec: ClusterSpec) -> None:
+    """Raise ClusterError if pki/ has been deleted, since writing a key would create it again."""
+    if not spec.pki.exists():
+        raise _lost(spec.pki)
 
 
 def _lost(path: Path) -> ClusterError:
@@ -184,11 +189,13 @@ def _issue(
     renewals = []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     if not is_running:
+        _require_directory(spec)
         make_signing_key(spec.pki / SIGNING_KEY)
     admin_last = sorted(certificates(spec), key=lambda subject: subject.file_name == ADMIN)
     for subject in admin_last:
         if subject.file_name == ADMIN:
             on_services_issued()
+        _require_directory(spec)
         directory_of_ca = spec.pki / subject.authority
         # `make_ca` loads the CA if it exists, and `issue` keeps a certificate that is still good.
         files = issue(

@@ -367,5 +367,5 @@ def _pem_of_key(key: Key) -> bytes:
 
 
 def _write(path: Path, content: bytes, mode: int) -> None:
-    path.parent.mkdir(exist_ok=True, mode=0o700)  # but not a deleted data directory above it
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     replace_file(path, content, mode)

@@ -86,7 +86,6 @@ class KubernetesMachine(Machine):
     def install_control_plane(self) -> TlsFiles:
         """Write the certificates; return the administrator's, which all programs use."""
         pki = self.data_dir / "pki"
-        pki.mkdir(parents=True, exist_ok=True)
         hosts = ["127.0.0.1", self.address, "10.96.0.1", *API_NAMES]
         admin = issuer.issue(issuer.make_ca(pki), "admin", ["system:masters"], hosts, pki)
         (pki / "sa.pub").write_bytes(issuer.public_key(pki / "sa.key"))
