@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.cluster.watcher import WAIT_THEN_EXECUTE
 from pybernetes.linux import pids
+from pybernetes.linux.process_table import arguments_of
 from pybernetes.testbed import reaper
 from pybernetes.testbed.clusters import STOP_S
 from tests.support import widget_operator
@@ -37,8 +39,13 @@ def explore(
 
 
 def workers_of(process: "subprocess.Popen[str]") -> list[int]:
-    fork_server = reaper.children(f"/proc/{process.pid}/task/{process.pid}")[0]
-    return reaper.children(f"/proc/{fork_server}/task/{fork_server}")
+    return children_of(children_of(process.pid)[0])  # the first child is the fork server
+
+
+def children_of(pid: int) -> list[int]:
+    """Return the children of a process, except its watcher."""
+    children = reaper.children(f"/proc/{pid}/task/{pid}")
+    return [child for child in children if WAIT_THEN_EXECUTE not in arguments_of(child)]
 
 
 def test_sigterm_waits_for_no_stalled_cluster_and_leaves_nothing(tmp_path: Path) -> None:

@@ -19,17 +19,17 @@ from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 from .workload import RELEASED
 
 Function = Callable[..., Any]
-BUGS: dict[str, tuple[str, Function]] = {}
-"""The `module:function` to patch and its replacement, keyed by invariant."""
+BUGS: dict[str, tuple[tuple[str, ...], Function]] = {}
+"""Each `module:function` to patch and their replacement, keyed by invariant."""
 
 _calls = count()
 
 
-def bug(invariant: str, target: str) -> Callable[[Function], Function]:
+def bug(invariant: str, *targets: str) -> Callable[[Function], Function]:
     """Register a replacement for `module:function`; its first argument is the original."""
 
     def register(replacement: Function) -> Function:
-        BUGS[invariant] = target, replacement
+        BUGS[invariant] = targets, replacement
         return replacement
 
     return register
@@ -127,7 +127,7 @@ def revive_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int =
     return put(self, key, value, lease)
 
 
-@bug("I13", "cluster.cleanup:clean")
+@bug("I13", "cluster.cleanup:clean", "cluster.remains:remove")
 def leave_pods_running(_clean: Function, *_arguments: Any, **_keywords: Any) -> None:
     """Make `down` stop only the services and leave the pods running."""
 
@@ -152,14 +152,15 @@ def log_queries_on_the_loop(lookup: Function, self: Any, name: bytes) -> Any:
 
 
 def plant(invariant: str) -> None:
-    """Inject a bug by patching its target function."""
-    target, replacement = BUGS[invariant]
-    module, _, path = target.partition(":")
-    *classes, name = path.split(".")
-    owner: Any = import_module(f"pybernetes.{module}")
-    for each in classes:
-        owner = getattr(owner, each)
-    setattr(owner, name, _bound(replacement, getattr(owner, name)))
+    """Inject a bug by patching its target functions."""
+    targets, replacement = BUGS[invariant]
+    for target in targets:
+        module, _, path = target.partition(":")
+        *classes, name = path.split(".")
+        owner: Any = import_module(f"pybernetes.{module}")
+        for each in classes:
+            owner = getattr(owner, each)
+        setattr(owner, name, _bound(replacement, getattr(owner, name)))
 
 
 def _bound(replacement: Function, original: Function) -> Function:
