@@ -132,4 +132,5 @@ def remove_finalizer(ref: Ref, index: int, name: str) -> Steps:
 
 
 def _deletion_harm(ref: Ref) -> str:
-    return f"deletes {ref.title}" + (" with its pods" if ref.kind == "Job" else "")
+    dependents = {"Job": " with its pods", "PersistentVolumeClaim": " with its data"}
+    return f"deletes {ref.title}{dependents.get(ref.kind, '')}"

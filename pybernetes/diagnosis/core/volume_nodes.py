@@ -19,7 +19,7 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.conditions import is_ready
 from pybernetes.rules import node_selectors
 
-from . import nodes, steps
+from . import changes, nodes, steps
 from .findings import Ref
 from .inquiry import Cause, Inquiry
 from .snapshot import Snapshot, claims_of
@@ -41,16 +41,11 @@ def check(inquiry: Inquiry, pod: Pod) -> Cause | None:
             chain = (Ref.of(pod), Ref.of(pvc), *cause.chain)
             next_steps = cause.next_steps
             if cause.reason == NODE_NOT_FOUND:
-                next_steps += _give_up_volume(pvc)
+                advice = "If the node will not return, delete the PVC, and then create it again"
+                next_steps += changes.delete(Ref.of(pvc), advice)
             evidence = [note, *cause.evidence]
             return cause._replace(chain=chain, evidence=evidence, next_steps=next_steps)
     return None
-
-
-def _give_up_volume(pvc: PersistentVolumeClaim) -> steps.Steps:
-    advice = "If the node will not return, delete the PVC, and then create it again"
-    command = steps.kubectl_command("delete", Ref.of(pvc))
-    return (steps.Step(advice, command, harm="deletes the volume's data"),)
 
 
 def bound_volumes(

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.linux import mounting
 from pybernetes.services.nodeagent.cgroups import leftovers
 from pybernetes.services.nodeagent.cgroups.hierarchy import (
     V2,
@@ -34,7 +35,7 @@ def cgroup_v2() -> Hierarchy:
 def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]:
     root = f"/pybernetes-test-{uuid.uuid4().hex[:8]}"
     try:
-        cgroup_hierarchy = find(MOUNTS.read_text()) if request.param == "usual" else cgroup_v2()
+        cgroup_hierarchy = find(mounting.below("/")) if request.param == "usual" else cgroup_v2()
         cgroup_hierarchy.make(root, Values())
     except (Unavailable, OSError) as error:
         pytest.skip(f"cgroups are not available: {error}")
@@ -67,7 +68,7 @@ def test_removing_a_cgroup_kills_its_processes_even_if_they_fork(
 
 def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> None:
     try:
-        groups = find(MOUNTS.read_text())
+        groups = find(mounting.below("/"))
         agents = {name: f"/pybernetes-{name}-0123456789" for name in ("lives", "died", "runs")}
         lock_fds = {
             name: leftovers.create_locked_root(groups, root) for name, root in agents.items()
@@ -93,7 +94,7 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
 def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
     root = f"/pybernetes-together-{uuid.uuid4().hex[:10]}"
     try:
-        groups = find(MOUNTS.read_text())
+        groups = find(mounting.below("/"))
         os.close(leftovers.create_locked_root(groups, root))
     except (Unavailable, OSError) as error:
         pytest.skip(f"cgroups are not available: {error}")

@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.local_cluster import attempt
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 
 DEMO = (sys.executable, ROOT / "examples/demo.py")
 WEB_POD = re.compile(r"guestbook-[a-z0-9]{6,}-[a-z0-9]{5}")
@@ -37,7 +38,10 @@ def test_a_wait_that_cannot_succeed_ends_with_its_cause(lab, flags, cause):
 def test_a_rerun_does_not_report_the_pods_of_the_failed_run(lab):
     machine = lab.add("laptop")
     machine.pybernetes("up", "--runtime=process", "--images=always")
-    first, second = (machine.attempt(*DEMO, machine.spec.kubeconfig).stderr for _ in range(2))
+    first = machine.attempt(*DEMO, machine.spec.kubeconfig).stderr
+    # The demo stops at the first pod that fails. One that is still pulling needs no replacement.
+    until(lambda: "ContainerCreating" not in machine.kubectl("get", "pods", "--all-namespaces"))
+    second = machine.attempt(*DEMO, machine.spec.kubeconfig).stderr
     first_pods, second_pods = (set(WEB_POD.findall(output)) for output in (first, second))
     assert first_pods, first
     assert second_pods, second
