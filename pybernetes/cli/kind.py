@@ -466,10 +466,10 @@ def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> Non
 
     shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
     (directory / "kind-version.txt").write_text(_version_line() + "\n")
-    cluster_status = status.observe(spec)
-    status_text = status.format_status(cluster_status) if cluster_status else "down"
+    observed = status.observe(spec)
+    status_text = status.format_status(status.with_faults(spec, observed)) if observed else "down"
     (directory / "status.txt").write_text(f"{status_text}\n")
-    problems = export(spec, directory) if cluster_status else ["the cluster is down"]
+    problems = export(spec, directory) if observed else ["the cluster is down"]
     for problem in problems:
         _warn(arguments, f"pod logs are missing: {problem}")
 

@@ -5,11 +5,8 @@ services may write new files while it runs. Such *leftover files* may be deleted
 provably ours, because `--data-dir` may name any directory by mistake.
 """
 
-import binascii
 import os
 import stat
-from base64 import b64decode
-from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -25,6 +22,7 @@ ENTRIES = (
     "backup-credentials.json",
     "backup-id",
     "cluster.json.partial",
+    "fenced.*",
     "images",
     "kubeconfig",
     "kubeconfig.partial",
@@ -36,6 +34,8 @@ ENTRIES = (
     "pki",
     "proxy",
     "registry-logins.json",
+    "removed",
+    "replaced.*",
     "run",
     "store-[0-9]*",
     "systemd-environment.json",
@@ -48,21 +48,29 @@ SIGNATURES = (
     "nodes/node-[0-9]*/*volumes",
     "nodes/node-[0-9]*/pods",
     "pki/checked.json",
-    "proxy/ingress-default.pem*",
-    "proxy/policies.json*",
-    "proxy/table.json*",
     "run/launch.json",
     "store-[0-9]*/member.json",
 )
 """The patterns of paths that only a data directory has. Most of the ENTRIES are common names."""
 
+DISPOSABLE = (
+    "proxy/ingress-default.pem*",
+    "proxy/policies.json*",
+    "proxy/table.json*",
+    "proxy/urls.json*",
+    "run/*.pid",
+    "run/lock",
+)
+"""The patterns of files that a running cluster writes again. They prove nothing about others."""
+
 LOGS = ("logs/node-[0-9]*.log", "logs/store-[0-9]*.log")
 """The patterns of logs that are signatures too, unless another program has written them."""
 LOG_HEAD_BYTES = 4096
 
-IRREPLACEABLE = ("pki/ca.key", "pki/*/ca.key", "store-[0-9]*/*")
+IRREPLACEABLE = ("pki/ca.key", "pki/*/ca.key", "replaced.*/*", "store-[0-9]*/*")
 """The patterns of the files from which the cluster could be repaired."""
 VOLUMES = "nodes/*/local-volumes/[!.]*"
+"""The pattern of the PVs' directories."""
 
 
 def are_ours(directory: Path) -> bool:
@@ -74,7 +82,7 @@ def are_ours(directory: Path) -> bool:
         return False
     if _has_any(directory, SIGNATURES) or _has_our_log(directory):
         return True
-    return _has_our_certificate(directory) or not any(map(_has_content, own_entries))
+    return not any(_has_unknown_content(entry, directory) for entry in own_entries)
 
 
 def entries(directory: Path) -> list[Path]:
@@ -91,7 +99,8 @@ def have_irreplaceable_data(directory: Path) -> bool:
     """Return whether a CA, the store's data or a volume is left that nobody has tried to delete."""
     if is_purged(directory):
         return False
-    # A worker has only volumes. Those may be what `rm -rf` has left, but then pki/ is gone.
+    # A worker has no CA key or store, so its volumes count. Without pki/, they are only what
+    # `rm -rf` could not delete.
     has_kept_volumes = any(directory.glob(VOLUMES)) and (directory / "pki/ca.crt").exists()
     return has_kept_volumes or _has_any(directory, IRREPLACEABLE)
 
@@ -109,27 +118,18 @@ def _has_our_log(directory: Path) -> bool:
         for log in filter(Path.is_file, directory.glob(pattern)):
             with log.open("rb") as file:
                 head = file.read(LOG_HEAD_BYTES)
-            if not head or b"pybernetes" in head:  # each line names its program
+            if b"pybernetes" in head:  # each line names its program
                 return True
     return False
 
 
-def _has_our_certificate(directory: Path) -> bool:
-    """Return whether a certificate names our CA, whose common name is "pybernetes"."""
-    for file in filter(Path.is_file, directory.glob("pki/*.crt")):
-        lines = file.read_bytes().splitlines()
-        with suppress(binascii.Error):  # not PEM
-            if b"pybernetes" in b64decode(b"".join(lines[1:-1])):
-                return True
-    return False
-
-
-def _has_content(path: Path) -> bool:
-    """Return whether a tree may have more than mount points: directories and empty files."""
+def _has_unknown_content(path: Path, directory: Path) -> bool:
+    """Return whether a tree has more than directories, empty files and DISPOSABLE files."""
     try:
         info = path.lstat()
         if stat.S_ISDIR(info.st_mode):
-            return any(map(_has_content, path.iterdir()))
+            return any(_has_unknown_content(entry, directory) for entry in path.iterdir())
     except (PermissionError, RecursionError):
         return True
-    return info.st_size > 0
+    name = str(path.relative_to(directory))
+    return info.st_size > 0 and not any(fnmatch(name, pattern) for pattern in DISPOSABLE)

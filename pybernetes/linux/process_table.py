@@ -127,8 +127,11 @@ def wait_gone(pid: int, entry: Entry, timeout_s: float) -> None:
 def wait_for_exiting(timeout_s: float) -> None:
     """Block until this user's exiting processes have closed their files, or the time is over.
 
-    A process loses its command line first, so nothing tells any longer whose sockets it holds.
+    A process loses its command line before it closes its sockets, so this waits for every process
+    that has none. It does nothing on macOS.
     """
+    if not IS_LINUX:
+        return
     until_s = time.monotonic() + timeout_s
     nameless = [pid for pid, command in arguments().items() if not command]
     for pid in filter(_is_own_program, nameless):

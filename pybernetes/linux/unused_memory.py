@@ -61,6 +61,8 @@ def fill_heap_holes() -> None:
     Imports leave such blocks on hundreds of pages. Each fork would allocate them first, and so copy
     a whole page for a few bytes. A call leaks 0.5 MiB, so make it once after a round of imports.
     """
+    if not hasattr(libc, "malloc_trim"):  # the sizes are glibc's
+        return
     for size_bytes in reversed(HOLE_SIZES_BYTES):
         for _ in range(FILLED_BYTES_PER_SIZE // size_bytes):
             libc.malloc(ctypes.c_size_t(size_bytes))

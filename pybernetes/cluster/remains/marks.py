@@ -39,9 +39,16 @@ def namespaces_of(pid: int) -> Namespaces:
 
 def working_directory(pid: int) -> Path | None:
     """Return the path that a process's working directory has now; None if that is unknown."""
+    if not IS_LINUX:
+        import psutil
+
+        try:
+            return Path(psutil.Process(pid).cwd())
+        except psutil.Error:
+            return None
     try:
         return Path(os.readlink(f"/proc/{pid}/cwd"))
-    except OSError:  # the process has exited, or this is macOS
+    except OSError:  # the process has exited
         return None
 
 

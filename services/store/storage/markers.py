@@ -54,8 +54,8 @@ def has_lost_files(member_directory: Path) -> bool:
     markers = list(member_directory.glob(f"*{SUFFIX}"))  # first, as the files only get newer
     for name, pattern in FILE_PATTERNS.items():
         directory = member_directory / name
-        numbers = [int(file.stem.partition("-")[0]) for file in directory.glob(pattern)]
-        if max(numbers, default=0) < _marked_number(markers, directory):
+        numbers = [file.stem.partition("-")[0] for file in directory.glob(pattern)]
+        if _highest(numbers) < _marked_number(markers, directory):
             return True
     return False
 
@@ -67,4 +67,9 @@ def _marker(directory: Path, number: int) -> Path:
 def _marked_number(markers: Iterable[Path], directory: Path) -> int:
     """Return the number in a directory's marker; 0 if it has none."""
     parts = [marker.stem.rpartition("-") for marker in markers]
-    return max((int(number) for name, _, number in parts if name == directory.name), default=0)
+    return _highest(number for name, _, number in parts if name == directory.name)
+
+
+def _highest(numbers: Iterable[str]) -> int:
+    """Return the highest number, or 0. A stray file, such as `wal-7 copy.newest`, has none."""
+    return max(map(int, filter(str.isdecimal, numbers)), default=0)

@@ -4,7 +4,6 @@ import pytest
 
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.cluster.leftover_files import PURGED
-from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.operations.purge import clear_deleted_cluster
 
 pytestmark = pytest.mark.invariant
@@ -46,14 +45,6 @@ def test_the_files_that_services_have_written_during_the_deletion_are_deleted(tm
     assert files_in(tmp_path) == set()
 
 
-@pytest.mark.parametrize(("ca_name", "is_deleted"), [("pybernetes", True), ("kubernetes", False)])
-def test_a_certificate_is_deleted_only_if_our_ca_has_issued_it(tmp_path, ca_name, is_deleted):
-    make_ca(tmp_path / "pki", name=ca_name)
-    (tmp_path / "pki/ca.key").unlink()
-    clear_deleted_cluster(tmp_path)
-    assert files_in(tmp_path) == (set() if is_deleted else {"pki/ca.crt"})
-
-
 def test_former_mount_points_are_deleted(tmp_path):
     (tmp_path / "run/node-networks").mkdir(parents=True)
     (tmp_path / "run/node-networks/node-1").touch()
@@ -69,6 +60,8 @@ def test_former_mount_points_are_deleted(tmp_path):
         {VOLUME, "machine-learning/model.py"},
         {VOLUME, "thesis.doc"},
         {"pki/ca.key"},
+        {"proxy/policies.json", "images/cat.png"},
+        {"kubeconfig", "pki/ca.crt", "pki/admin.crt", "pki/admin.key"},
         {VOLUME, "cluster.json"},
         {VOLUME, "restore.partial"},
     ],
