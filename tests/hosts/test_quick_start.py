@@ -43,7 +43,7 @@ def test_missing_docker_group_error_suggests_a_fix(vm):
 def test_pod_from_an_image_serves_http(vm):
     vm.root("usermod -aG docker dev")
     vm.user(STAND_IN)
-    assert "pod" not in passed_checks(vm)
+    assert "pod" in passed_checks(vm)  # in a temporary cluster
     quick_start(vm, UP)
     vm.user(f"{DOWN} --purge")
 
