@@ -25,6 +25,8 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             _stop_in_order(spec, remove_pods=remove_pods)
         finally:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
+        # A supervisor may have been killed just before this last step, which leaves no mark.
+        cleanup.remove_empty_firewall_table(spec)
         launch.forget(spec)  # deletes the record of how the cluster was started
 
 
