@@ -77,12 +77,7 @@ def clean(
             [*after_services_stop, proxy] if should_clean_proxy else after_services_stop,
             close_inherited,
         )
-    remove_empty_firewall_table(spec)  # last, because both the agents and the proxy had rules
-
-
-def remove_empty_firewall_table(spec: ClusterSpec) -> None:
-    """Remove the table that iptables created for the cluster's rules, once they are gone."""
-    if spec.privileged:
+    if spec.privileged:  # last, because both the agents and the proxy had iptables rules
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
         remove_unused_iptables()

@@ -1,8 +1,8 @@
 """The pid files and the lock in a cluster's run directory.
 
 The supervisor is the process that starts and restarts a cluster's services. It holds the lock, and
-writes its pid into the lock file, and a second line once it is stopping. Each `run` parameter is
-the run directory.
+writes its pid into the lock file. A second line shows how far it has got with stopping. Each `run`
+parameter is the run directory.
 
 A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """
@@ -27,6 +27,8 @@ LINE_BYTES = 32
 """The fixed size of a pid file."""
 STOPPING = "stopping"
 """The second line of the lock file while the supervisor stops the cluster."""
+STOPPED = "stopped"
+"""The second line of the lock file once the supervisor has nothing left to clean up."""
 KILL_TIMEOUT_S = 60.0
 DISCARD_PODS = "discard-pods"
 """The name of the marker file that `discard_pods` creates. It exists until the next start."""
@@ -64,17 +66,31 @@ def _overwrite(descriptor: int, line: str, number: int = 0) -> None:
 
 def announce_stop() -> None:
     """In the supervisor: tell `up` to wait for its exit, instead of using the cluster."""
-    for descriptor in _lock_descriptors:
-        with suppress(OSError):  # a read-only disk must not prevent the stop
-            _overwrite(descriptor, STOPPING, number=1)
+    _write_phase(STOPPING)
+
+
+def announce_stopped() -> None:
+    """In the supervisor: tell `down` that it does not have to repeat the cleanup."""
+    _write_phase(STOPPED)
 
 
 def is_stopping(run: Path) -> bool:
     """Return whether the last supervisor has announced its stop."""
+    return _read_phase(run) in (STOPPING, STOPPED)
+
+
+def _write_phase(phase: str) -> None:
+    for descriptor in _lock_descriptors:
+        with suppress(OSError):  # a read-only disk must not prevent the stop
+            _overwrite(descriptor, phase, number=1)
+
+
+def _read_phase(run: Path) -> str:
+    """Return the second line of the lock file; "" if it has none."""
     try:
-        return STOPPING in (run / "lock").read_text()
+        return (run / "lock").read_text()[LINE_BYTES:].strip()
     except FileNotFoundError:
-        return False
+        return ""
 
 
 def is_lock_deleted() -> bool:
@@ -147,15 +163,11 @@ def running_pids(run: Path) -> dict[str, int]:
     return {name: pid for name, pid in pids.items() if pid is not None}
 
 
-def end(pids: Iterable[int], grace_s: float) -> bool:
-    """Stop processes, even frozen ones: SIGTERM, then SIGKILL after `grace_s` (at once if 0).
-
-    Return whether SIGKILL was needed.
-    """
+def end(pids: Iterable[int], grace_s: float) -> None:
+    """Stop processes, even frozen ones: SIGTERM, then SIGKILL after `grace_s` (at once if 0)."""
     graceful_signals = (signal.SIGTERM, signal.SIGCONT) if grace_s else ()
     survivors = _signal_and_wait(set(pids), graceful_signals, grace_s)
     _signal_and_wait(survivors, (signal.SIGKILL,), KILL_TIMEOUT_S)
-    return bool(survivors)
 
 
 def _signal_and_wait(pids: set[int], signals: Iterable[int], wait_s: float) -> set[int]:
@@ -171,10 +183,8 @@ def end_supervisor(run: Path, supervisor: int | None, grace_s: float) -> bool:
     """Stop the supervisor; return whether it has stopped its services and cleaned up."""
     if not supervisor:
         return False
-    was_killed = end([supervisor], grace_s)
-    if was_killed:
-        return False
-    return not any(run.glob("*.pid"))
+    end([supervisor], grace_s)
+    return _read_phase(run) == STOPPED and not any(run.glob("*.pid"))
 
 
 def terminate_all(run: Path, grace_s: float) -> None:

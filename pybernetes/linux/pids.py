@@ -62,6 +62,12 @@ def start_time(pid: int) -> str | None:
     return None if stat is None or stat.state == "Z" else str(stat.start_ticks)
 
 
+def is_killed(pid: int) -> bool:
+    """Return whether a process has got SIGKILL, and is not yet reaped. Always False on macOS."""
+    pending_mask = int(read_status(pid).get("ShdPnd", "0"), 16)
+    return bool(pending_mask & 1 << (signal.SIGKILL - 1))
+
+
 def thread_states(pid: int) -> set[str]:
     """Return the states of a process's threads as in proc(5): R, S, D, T, t or Z."""
     if not IS_LINUX:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.linux.pids import wait_gone
+from pybernetes.linux.pids import is_killed, wait_gone
 
 from .systemd import service as systemd
 
@@ -25,8 +25,6 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             _stop_in_order(spec, remove_pods=remove_pods)
         finally:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
-        # A supervisor may have been killed just before this last step, which leaves no mark.
-        cleanup.remove_empty_firewall_table(spec)
         launch.forget(spec)  # deletes the record of how the cluster was started
 
 
@@ -66,13 +64,16 @@ def stop_without_spec(directory: Path) -> bool:
 
 
 def wait_until_stopped(directory: Path) -> None:
-    """If the supervisor is stopping the cluster, wait for its exit. Raises ClusterError.
+    """Wait for the exit of a supervisor that is stopping or dying. Raises ClusterError.
 
-    It does so after an interrupted `down`, or when its owner has exited.
+    It is stopping after an interrupted `down`, or when its owner has exited. A killed one keeps its
+    lock until the kernel has freed its memory.
     """
     run = directory / "run"
     supervisor = run_dir.locked_by(run)
-    if not supervisor or not run_dir.is_stopping(run):
+    if not supervisor:
+        return
+    if not (run_dir.is_stopping(run) or is_killed(supervisor)):
         return
     if not wait_gone(supervisor, STOP_TIMEOUT_S):
         raise ClusterError(

@@ -17,6 +17,7 @@ from pybernetes.cluster import (
     directory_lock,
     forks,
     programs,
+    run_dir,
     titles,
 )
 from pybernetes.cluster.pki import certificates
@@ -86,6 +87,7 @@ def supervise(
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1
+    run_dir.announce_stopped()
     return 0
 
 

@@ -34,7 +34,7 @@ TITLES = {
 IRREPLACEABLE = re.compile(
     r"cluster\.json"
     r"|pki(/etcd)?(/(ca\.crt|ca\.key|sa\.key))?"
-    r"|store-\d(\.new|/member\.json|/wal.*|/snapshots.*)?"
+    r"|store-\d(\.new|/member\.json|/wal(/.*)?|/snapshots(/.*)?)?"
 )
 """Without one of these, `up` may refuse to start."""
 DOWN = ("pybernetes", "down")

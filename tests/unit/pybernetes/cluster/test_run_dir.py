@@ -77,6 +77,43 @@ def test_only_one_supervisor_can_hold_the_lock(tmp_path: Path) -> None:
     assert run_dir.locked_by(tmp_path) is None
 
 
+SUPERVISOR = """
+import pathlib, signal, sys
+from pybernetes.cluster import run_dir
+
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+run_dir.lock(pathlib.Path(sys.argv[1]))
+print(flush=True)
+signal.sigwait([signal.SIGTERM])
+run_dir.announce_stop()
+exec(sys.argv[2])
+"""
+
+
+@pytest.mark.parametrize(
+    ("last_step", "has_cleaned_up"),
+    [("run_dir.announce_stopped()", True), ("signal.raise_signal(signal.SIGKILL)", False)],
+)
+def test_a_supervisor_has_cleaned_up_only_if_it_says_so(tmp_path, last_step, has_cleaned_up):
+    command = [sys.executable, "-c", SUPERVISOR, tmp_path, last_step]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert not run_dir.is_stopping(tmp_path)
+        assert run_dir.end_supervisor(tmp_path, process.pid, 30) == has_cleaned_up
+    assert run_dir.is_stopping(tmp_path)
+
+
+@pytest.mark.skipif("ShdPnd" not in pids.read_status("self"), reason="no pending signals in /proc")
+def test_a_process_is_killed_from_the_signal_until_it_is_reaped():
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        assert not pids.is_killed(process.pid)
+        process.kill()
+        assert pids.is_killed(process.pid)
+        assert wait_gone(process.pid, 30)
+        assert pids.is_killed(process.pid)
+    assert not pids.is_killed(process.pid)
+
+
 def test_checking_the_lock_does_not_block_acquiring_it(tmp_path: Path) -> None:
     stop = threading.Event()
 
