@@ -29,10 +29,20 @@ def fork(main: Callable[[], int]) -> int:
     The child never returns to the caller. The caller must have one thread and no event loop.
     """
     sys.stdout.flush()
-    pid = os.fork()
-    if pid != 0:
-        return pid
-    _run_and_exit(main)
+    # Python ignores a KeyboardInterrupt in a fork hook, such as that of `logging`.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+
+    def run_child() -> int:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        return main()
+
+    try:
+        pid = os.fork()
+        if pid == 0:
+            _run_and_exit(run_child)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return pid
 
 
 def _run_and_exit(main: Callable[[], int]) -> NoReturn:
@@ -41,6 +51,8 @@ def _run_and_exit(main: Callable[[], int]) -> NoReturn:
         code = main()
     except SystemExit as error:
         code = error.code if isinstance(error.code, int) else 1
+    except KeyboardInterrupt:
+        code = 128 + signal.SIGINT
     except BaseException as error:
         sys.excepthook(*sys.exc_info())
         if isinstance(error, Exception):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
@@ -72,7 +73,14 @@ def files(home: Path, temporary: Path) -> list[str]:
         # A link that registers the image store is among the directories, and may stay.
         paths += [Path(parent, name) for name in names]
     kept = [home / name for name in KEPT_IN_HOME]
+    kept += filter(_is_probe_of_tempfile, temporary.iterdir())
     return [f"file {path}" for path in paths if not any(map(path.is_relative_to, kept))]
+
+
+def _is_probe_of_tempfile(path: Path) -> bool:
+    """Return whether Python has written a file to test $TMPDIR. A kill can leave it behind."""
+    has_random_name = re.fullmatch(r"[a-z0-9_]{8}", path.name) is not None
+    return has_random_name and path.is_file() and path.read_bytes() in (b"", b"blat")
 
 
 def _output(*command: str, stdin: str = "") -> str:
