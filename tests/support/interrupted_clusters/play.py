@@ -209,6 +209,8 @@ class Player:
         self._shell.finish(self._shell.start("rm", "-rf", str(path)))
         if path == data_dir and (data_dir / "cluster.json").exists():
             self._deleted = "store-1"  # a running command has written the spec again
+        elif path == data_dir and any(data_dir.glob("store-*/member.json")):
+            self._deleted = "cluster.json"  # a starting store has written its data after `rm`
 
     def _start_again(self) -> None:
         up = self._shell.start(*self._up())
