@@ -58,9 +58,11 @@ def _run_and_exit(main: Callable[[], int]) -> NoReturn:
         if isinstance(error, Exception):
             crashes.report(os.path.basename(sys.argv[0]), error)
     finally:
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(code)
+        try:
+            sys.stdout.flush()
+            sys.stderr.flush()
+        finally:
+            os._exit(code)
 
 
 def wait(pid: int) -> int:

@@ -10,6 +10,7 @@ import stat
 from fnmatch import fnmatch
 from pathlib import Path
 
+from .run_dir import LINE_BYTES
 from .spec import CLUSTERS
 
 PURGED = "purged-by-pybernetes"
@@ -25,7 +26,6 @@ ENTRIES = (
     "fenced.*",
     "images",
     "kubeconfig",
-    "kubeconfig.partial",
     "last-backup.json",
     "logs",
     "machine-servers",
@@ -37,10 +37,14 @@ ENTRIES = (
     "removed",
     "replaced.*",
     "run",
+    "settings",
     "store-[0-9]*",
     "systemd-environment.json",
+    "writable.partial",
 )
 """The patterns of a data directory's entries. Any other entry may be the user's."""
+PARTIAL = ".partial"
+"""The suffix of a file that is still being written."""
 
 SIGNATURES = (
     ".hidden-from-pods",
@@ -53,15 +57,13 @@ SIGNATURES = (
 )
 """The patterns of paths that only a data directory has. Most of the ENTRIES are common names."""
 
-DISPOSABLE = (
-    "proxy/ingress-default.pem*",
-    "proxy/policies.json*",
-    "proxy/table.json*",
-    "proxy/urls.json*",
-    "run/*.pid",
-    "run/lock",
+PROXY_FILES = (
+    "proxy/ingress-default.pem",
+    "proxy/policies.json",
+    "proxy/table.json",
+    "proxy/urls.json",
 )
-"""The patterns of files that a running cluster writes again. They prove nothing about others."""
+"""The files that a running proxy writes again. They do not prove that other files are ours."""
 
 LOGS = ("logs/node-[0-9]*.log", "logs/store-[0-9]*.log")
 """The patterns of logs that are signatures too, unless another program has written them."""
@@ -106,7 +108,8 @@ def have_irreplaceable_data(directory: Path) -> bool:
 
 
 def _has_our_name(entry: Path) -> bool:
-    return any(fnmatch(entry.name, pattern) for pattern in ENTRIES)
+    names = {entry.name, entry.name.removesuffix(PARTIAL)}
+    return any(fnmatch(name, pattern) for name in names for pattern in ENTRIES)
 
 
 def _has_any(directory: Path, patterns: tuple[str, ...]) -> bool:
@@ -124,12 +127,16 @@ def _has_our_log(directory: Path) -> bool:
 
 
 def _has_unknown_content(path: Path, directory: Path) -> bool:
-    """Return whether a tree has more than directories, empty files and DISPOSABLE files."""
+    """Return whether a tree has more than directories, empty files, pid files and PROXY_FILES."""
     try:
         info = path.lstat()
         if stat.S_ISDIR(info.st_mode):
             return any(_has_unknown_content(entry, directory) for entry in path.iterdir())
     except (PermissionError, RecursionError):
         return True
-    name = str(path.relative_to(directory))
-    return info.st_size > 0 and not any(fnmatch(name, pattern) for pattern in DISPOSABLE)
+    name = str(path.relative_to(directory)).removesuffix(PARTIAL)
+    if name == "run/lock":
+        return info.st_size not in (0, LINE_BYTES, 2 * LINE_BYTES)
+    if path.parent == directory / "run" and path.suffix == ".pid":
+        return info.st_size not in (0, LINE_BYTES)
+    return info.st_size > 0 and name not in PROXY_FILES

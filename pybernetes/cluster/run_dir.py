@@ -1,8 +1,8 @@
 """The pid files and the lock in a cluster's run directory.
 
 The supervisor is the process that starts and restarts a cluster's services. It holds the lock, and
-writes its pid into the lock file. A second line shows how far it has got with stopping. Each `run`
-parameter is the run directory.
+writes its pid into the lock file. A second line has its *phase* of stopping, and its pid again.
+Each `run` parameter is the run directory.
 
 A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """
@@ -26,9 +26,9 @@ from .errors import ClusterError
 LINE_BYTES = 32
 """The fixed size of a pid file."""
 STOPPING = "stopping"
-"""The second line of the lock file while the supervisor stops the cluster."""
+"""The phase while the supervisor stops the cluster."""
 STOPPED = "stopped"
-"""The second line of the lock file once the supervisor has nothing left to clean up."""
+"""The phase once the supervisor has nothing left to clean up."""
 KILL_TIMEOUT_S = 60.0
 DISCARD_PODS = "discard-pods"
 """The name of the marker file that `discard_pods` creates. It exists until the next start."""
@@ -82,15 +82,19 @@ def is_stopping(run: Path) -> bool:
 def _write_phase(phase: str) -> None:
     for descriptor in _lock_descriptors:
         with suppress(OSError):  # a read-only disk must not prevent the stop
-            _overwrite(descriptor, phase, number=1)
+            _overwrite(descriptor, f"{phase} {os.getpid()}", number=1)
 
 
 def _read_phase(run: Path) -> str:
-    """Return the second line of the lock file; "" if it has none."""
+    """Return the last supervisor's phase; "" if it has announced none."""
     try:
-        return (run / "lock").read_text()[LINE_BYTES:].strip()
+        text = (run / "lock").read_text()
     except FileNotFoundError:
         return ""
+    supervisor = text[:LINE_BYTES].strip()
+    phase, _, writer = text[LINE_BYTES:].strip().partition(" ")
+    # A supervisor of an older release leaves its predecessor's second line.
+    return phase if writer == supervisor else ""
 
 
 def is_lock_deleted() -> bool:

@@ -63,9 +63,16 @@ def start_time(pid: int) -> str | None:
 
 
 def is_killed(pid: int) -> bool:
-    """Return whether a process has got SIGKILL, and is not yet reaped. Always False on macOS."""
-    pending_mask = int(read_status(pid).get("ShdPnd", "0"), 16)
-    return bool(pending_mask & 1 << (signal.SIGKILL - 1))
+    """Return whether a process has got a fatal signal, and is not yet reaped. False on macOS."""
+    status = read_status(pid)
+
+    def mask(name: str) -> int:
+        return int(status.get(name, "0"), 16)
+
+    # The kernel leaves a fatal signal pending, and never queues one that would be ignored.
+    stop_mask = 1 << (signal.SIGSTOP - 1)
+    survivable = mask("SigCgt") | mask("SigBlk") | stop_mask
+    return bool(mask("ShdPnd") & ~survivable)
 
 
 def thread_states(pid: int) -> set[str]:

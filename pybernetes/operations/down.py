@@ -66,8 +66,8 @@ def stop_without_spec(directory: Path) -> bool:
 def wait_until_stopped(directory: Path) -> None:
     """Wait for the exit of a supervisor that is stopping or dying. Raises ClusterError.
 
-    It is stopping after an interrupted `down`, or when its owner has exited. A killed one keeps its
-    lock until the kernel has freed its memory.
+    A supervisor is stopping after an interrupted `down`, or when its owner has exited. A killed
+    supervisor keeps its lock until the kernel has freed its memory.
     """
     run = directory / "run"
     supervisor = run_dir.locked_by(run)

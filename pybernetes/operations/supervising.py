@@ -39,9 +39,11 @@ def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int
         return systemd.start(spec, unit)
     sockets = [control.listen(spec), *sockets]
     main = partial(_supervise_detached, spec, sockets, owner)
-    # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
-    pid = forks.fork(partial(forks.run_as, titles.of_supervisor(spec.data_dir), main))
-    directory_lock.pass_on(spec.data_dir)
+    try:
+        # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
+        pid = forks.fork(partial(forks.run_as, titles.of_supervisor(spec.data_dir), main))
+    finally:  # after a KeyboardInterrupt, the fork may exist
+        directory_lock.pass_on(spec.data_dir)
     for sock in sockets:  # the supervisor has inherited its own copies
         sock.close()
     return pid

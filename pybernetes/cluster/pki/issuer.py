@@ -153,7 +153,8 @@ def issue(
         return files
     has_ca_changed = files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority)
     may_reuse_key = keep_key and not has_ca_changed
-    # Not after the slow key generation, when it would revive a data directory deleted meanwhile.
+    # Create the directory before the slow key generation. Afterwards, that could revive a data
+    # directory which has been deleted meanwhile.
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     key = old_key if may_reuse_key and old_key else _new_key(is_rsa=is_rsa)
     pem = _sign(authority, subject_of(name, organizations), sans, key.public_key(), now, lifetime)

@@ -92,6 +92,7 @@ class Player:
         self._delete()
         for command in commands:
             self._shell.finish(command)
+        self._delete_late_keys()
         if [command.words[:2] for command in commands] == [DOWN] and commands[0].exit_code == 0:
             self._require_down()
         if self._case.starts_again:
@@ -211,6 +212,17 @@ class Player:
             self._deleted = "store-1"  # a running command has written the spec again
         elif path == data_dir and any(data_dir.glob("store-*/member.json")):
             self._deleted = "cluster.json"  # a starting store has written its data after `rm`
+
+    def _delete_late_keys(self) -> None:
+        """Repeat an `rm -rf` that has left only keys which were written while it ran.
+
+        Nothing tells those from a user's copies, so no command may delete them.
+        """
+        data_dir = self._shell.data_dir
+        left = {path.name for path in data_dir.glob("*")}
+        has_only_keys = "pki" in left and left <= {"pki", "kubeconfig", "kubeconfig.partial"}
+        if self._case.deletion is Deletion.EVERYTHING and has_only_keys:
+            self._shell.run("rm", "-rf", str(data_dir))
 
     def _start_again(self) -> None:
         up = self._shell.start(*self._up())

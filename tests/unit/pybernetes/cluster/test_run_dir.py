@@ -1,5 +1,6 @@
 """The run directory: pid files, the supervisor lock, and terminating leftover processes."""
 
+import signal
 import subprocess
 import sys
 import threading
@@ -101,13 +102,18 @@ def test_a_supervisor_has_cleaned_up_only_if_it_says_so(tmp_path, last_step, has
         assert not run_dir.is_stopping(tmp_path)
         assert run_dir.end_supervisor(tmp_path, process.pid, 30) == has_cleaned_up
     assert run_dir.is_stopping(tmp_path)
+    with (tmp_path / "lock").open("r+") as file:  # as a supervisor of release 0.5.0 starts
+        file.write(f"{process.pid + 1:<{run_dir.LINE_BYTES - 1}}\n")
+    assert not run_dir.is_stopping(tmp_path)
 
 
 @pytest.mark.skipif("ShdPnd" not in pids.read_status("self"), reason="no pending signals in /proc")
-def test_a_process_is_killed_from_the_signal_until_it_is_reaped():
+@pytest.mark.parametrize("fatal_signal", [signal.SIGKILL, signal.SIGTERM])
+def test_a_process_is_killed_from_the_signal_until_it_is_reaped(fatal_signal):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        process.send_signal(signal.SIGWINCH)
         assert not pids.is_killed(process.pid)
-        process.kill()
+        process.send_signal(fatal_signal)
         assert pids.is_killed(process.pid)
         assert wait_gone(process.pid, 30)
         assert pids.is_killed(process.pid)

@@ -1,7 +1,10 @@
 """What `up` does with a directory that has no cluster.json, or whose purge was interrupted."""
 
+import os
+
 import pytest
 
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.cluster.leftover_files import PURGED
 from pybernetes.operations.purge import clear_deleted_cluster
@@ -27,6 +30,7 @@ def files_in(directory):
     "paths",
     [
         {VOLUME},
+        {VOLUME, "settings/scheduler_config", "last-backup.json.partial", "writable.partial"},
         {"proxy/table.json"},
         {PURGED, "cluster.json", "pki/ca.key", "store-1/member.json", "notes.txt"},
     ],
@@ -39,7 +43,9 @@ def test_the_rest_of_a_deleted_cluster_is_deleted_but_not_its_named_neighbours(t
 
 @pytest.mark.parametrize("log", ["", "level=info program=pybernetes-nodeagent event=starting"])
 def test_the_files_that_services_have_written_during_the_deletion_are_deleted(tmp_path, log):
-    create(tmp_path, {"logs/node-1.log", "run/proxy.pid"})
+    create(tmp_path, {"logs/node-1.log", "proxy/table.json.partial"})
+    (tmp_path / "run").mkdir()
+    run_dir.write_pid(tmp_path / "run", "proxy", os.getpid())
     (tmp_path / "logs/node-1.log").write_text(log)
     clear_deleted_cluster(tmp_path)
     assert files_in(tmp_path) == set()
@@ -60,6 +66,8 @@ def test_former_mount_points_are_deleted(tmp_path):
         {VOLUME, "machine-learning/model.py"},
         {VOLUME, "thesis.doc"},
         {"pki/ca.key"},
+        {"run/nginx.pid"},
+        {"proxy/policies.json.d/rules"},
         {"proxy/policies.json", "images/cat.png"},
         {"kubeconfig", "pki/ca.crt", "pki/admin.crt", "pki/admin.key"},
         {VOLUME, "cluster.json"},
