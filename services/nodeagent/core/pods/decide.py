@@ -40,7 +40,7 @@ from .plan import (
     StopContainer,
 )
 from .resize import resize
-from .restarts import Backoff, Reset, reset_of, should_restart
+from .restarts import PULL_FAILED, Backoff, Reset, reset_of, should_restart
 from .status import start_time
 from .stop_order import DEADLINE_EXCEEDED, probe_grace_s, spec_grace_s, stop_steps, terminate
 
@@ -250,7 +250,11 @@ def _plan_start(inputs: Inputs, name: str) -> Plan:
     if failure is not None and failure.retry_at > inputs.now:
         return Plan(recheck_at=failure.retry_at, waiting={name: failure.waiting_status})
     previous_run = inputs.observed.newest(name)
-    return Plan((StartContainer(name, previous_run.attempt + 1 if previous_run else 0),))
+    start = StartContainer(name, previous_run.attempt + 1 if previous_run else 0)
+    if failure is not None and failure.reason == PULL_FAILED:
+        # A kubelet shows the last failure until the next pull has ended.
+        return Plan((start,), waiting={name: failure.waiting_status})
+    return Plan((start,))
 
 
 def _plan_restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:

@@ -16,6 +16,7 @@ from pybernetes.services.nodeagent.core.pods.events import events_of
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan, StartContainer, StopContainer
 from pybernetes.services.nodeagent.core.pods.probes import Health
+from pybernetes.services.nodeagent.core.pods.restarts import Failure
 from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
@@ -83,6 +84,16 @@ def test_after_a_reboot_a_pod_is_pending_until_its_sidecar_has_started(is_starte
     health = {"side": Health(started=is_started, ready=False)}
     inputs = Inputs(pod, Observed(Sandbox("10.0.0.2", created_at=boot), runs), health, {}, boot)
     assert status(Report(inputs, decide(inputs), "10.0.0.1")).phase == phase
+
+
+def test_a_failed_pull_is_shown_during_the_next_pull() -> None:
+    pod = msgspec.convert(pod_tree(uid="u"), Pod)
+    failures = {"main": Failure("ErrImagePull", "timeout", retry_at=NOW, count=2)}
+    inputs = Inputs(pod, Observed(Sandbox("10.0.0.2"), {}), {}, {}, NOW, failures)
+    plan = decide(inputs)
+    assert plan.steps == (StartContainer("main", 0),)
+    (shown,) = status(Report(inputs, plan.during(plan), "10.0.0.1")).container_statuses
+    assert shown.state.waiting.reason == "ImagePullBackOff"
 
 
 def test_a_container_that_is_being_replaced_is_not_shown_as_terminated() -> None:
