@@ -1,6 +1,7 @@
 """The fault that freezes the cluster's disk, and the requests that must succeed meanwhile."""
 
 import asyncio
+import random
 import socket
 import time
 from contextlib import ExitStack
@@ -64,10 +65,12 @@ def _unready(spec: ClusterSpec) -> list[str]:
 async def _resolve(server: str) -> None:
     """Look up the guestbook's Service in cluster DNS. Raises OSError."""
     loop = asyncio.get_running_loop()
+    # A new mix of upper and lower case each time misses the proxy's cache of responses.
+    name = "".join(random.choice((letter, letter.upper())) for letter in SERVICE_NAME)
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.setblocking(False)
         client.connect((server, DNS_PORT))
-        client.send(dnslib.DNSRecord.question(SERVICE_NAME).pack())
+        client.send(dnslib.DNSRecord.question(name).pack())
         response = dnslib.DNSRecord.parse(await loop.sock_recv(client, 512))
     if not response.rr:
         raise OSError(f"no address for {SERVICE_NAME}")
