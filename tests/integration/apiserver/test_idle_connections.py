@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.local_cluster import LocalCluster, run
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("kubectl")
 
@@ -40,6 +41,6 @@ def test_every_listener_closes_idle_connections_and_logs_it(tmp_path: Path) -> N
         }
         for name, process in processes.items():
             assert resource.prlimit(process["pid"], resource.RLIMIT_NOFILE)[0] == HARD_LIMIT
-            log = (spec.logs / f"{name}.log").read_text()
-            assert "too many unauthenticated connections" in log, name
-            assert "Too many open files" not in log, name
+            log = spec.logs / f"{name}.log"
+            until(lambda log=log: "too many unauthenticated connections" in log.read_text())
+            assert "Too many open files" not in log.read_text(), name

@@ -77,9 +77,9 @@ def assert_recovers(cluster: LocalCluster, names: tuple[str, ...]) -> None:
         assert grpc_health(cluster, name) == "SERVING"
         assert get(cluster, name, "/readyz") == (200, "ok")
         assert "\npybernetes_stale_watches 0.0\n" in get(cluster, name, "/metrics")[1]
-        log = (cluster.spec.logs / f"{name}.log").read_text()
-        assert "watches are stale" in log
-        assert "watches work again" in log
+        log = cluster.spec.logs / f"{name}.log"
+        until(lambda log=log: "watches work again" in log.read_text())
+        assert "watches are stale" in log.read_text()
 
 
 def test_clients_of_a_paused_api_server_are_stale(cluster: LocalCluster) -> None:

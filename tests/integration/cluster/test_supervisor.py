@@ -19,6 +19,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.paths import ROOT
 from tests.support.small_disk import small_disk
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
@@ -167,7 +168,7 @@ def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_
         output = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
         assert "restarting the services" in output
         assert "node node-2 is Ready" in output
-        assert "new code" in (cluster.spec.logs / "proxy.log").read_text()
+        until(lambda: "new code" in (cluster.spec.logs / "proxy.log").read_text())
         assert container_of(cluster) == container
     finally:
         cluster.down()

@@ -319,7 +319,7 @@ def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) ->
     old_proxy = run_dir.running_pids(rootless.spec.run)["proxy"]
     faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
-    assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
+    until(lambda: 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text())
     assert wait_gone(old_proxy, WAIT_S)
     rootless.assert_pods_are_connected()
     assert before == [

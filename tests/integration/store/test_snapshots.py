@@ -88,7 +88,7 @@ def test_lagging_member_gets_a_snapshot_and_all_restart_from_snapshots(
         lagging.start()
         store.leader()
         assert states(store) == {state_of(leader)}
-        assert "snapshot installed" in lagging.log()
+        until(lambda: "snapshot installed" in lagging.log())
         # the snapshot includes history
         assert value_at(lagging, b"k0", last - WRITES + 1 + 100) == b"100"
         fill(lagging, WRITES, 12)
