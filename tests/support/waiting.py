@@ -60,6 +60,16 @@ def until(
         time.sleep(max(rest_s, progress.next_poll_s(value, expected, what)))
 
 
+def until_logged(read_log: Callable[[], str], text: str) -> None:
+    """Wait for text in a service's log: a line may be written after the response that caused it."""
+    __tracebackhide__ = True
+    try:
+        until(lambda: text in read_log(), what=f"{text!r} in the log")
+    except AssertionError as error:
+        error.add_note(read_log())
+        raise
+
+
 async def eventually(read: Callable[[], Any], expected: object = TRUTHY) -> Any:
     """Like `until`, on the event loop. `read` may return an awaitable."""
     __tracebackhide__ = True

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.envtest import Environment
 from tests.support.paths import ROOT
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 from tests.support.webhook_server import WebhookServer
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -222,7 +222,7 @@ def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None
         "--runtime-config=apps/v1=true,api/alpha=true",
     )
     create(plane, "/api/v1/namespaces/new/configmaps", named("a"))
-    until(lambda: '"/api/v1/namespaces/new/configmaps"' in plane.log("kube-apiserver"))
+    until_logged(lambda: plane.log("kube-apiserver"), '"/api/v1/namespaces/new/configmaps"')
     lines = plane.log("kube-apiserver").splitlines()
     ignored = [line.split()[4] for line in lines if " is ignored: " in line]
     assert ignored == ["--feature-gates=NoSuchGate=true", "--runtime-config=api/alpha=true", "--v"]

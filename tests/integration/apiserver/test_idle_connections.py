@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.local_cluster import LocalCluster, run
-from tests.support.waiting import until
+from tests.support.waiting import until_logged
 
 pytestmark = pytest.mark.needs("kubectl")
 
@@ -42,5 +42,5 @@ def test_every_listener_closes_idle_connections_and_logs_it(tmp_path: Path) -> N
         for name, process in processes.items():
             assert resource.prlimit(process["pid"], resource.RLIMIT_NOFILE)[0] == HARD_LIMIT
             log = spec.logs / f"{name}.log"
-            until(lambda log=log: "too many unauthenticated connections" in log.read_text())
+            until_logged(log.read_text, "too many unauthenticated connections")
             assert "Too many open files" not in log.read_text(), name

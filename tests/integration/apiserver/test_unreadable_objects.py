@@ -22,7 +22,7 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
 from tests.support.local_cluster import LocalCluster
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 pytestmark = pytest.mark.invariant
 
@@ -116,7 +116,7 @@ def test_corrupt_object_is_reported_and_not_treated_as_deleted(
     request_ok(kube, "GET", "/api/v1/namespaces/kube-system/configmaps")
     gauge = 'apiserver_storage_unreadable_objects{group="",resource="configmaps"}'
     assert f"{gauge} 1.0" in request_ok(kube, "GET", "/metrics")
-    until(lambda: key in kube.log("apiserver"))
+    until_logged(lambda: kube.log("apiserver"), key)
 
     request_ok(kube, "DELETE", f"{path}/bad?{OPTION}=true")
     assert [each["metadata"]["name"] for each in request_ok(kube, "GET", path)["items"]] == ["good"]
@@ -382,7 +382,7 @@ def test_an_object_whose_conversion_fails_can_be_deleted(kube: ApiServerProcess)
     key = "/registry/hooked.example.com/wells/default/old"
     status, response = kube.request("GET", path)
     assert (status, response["details"]["causes"][0]["field"]) == (500, key)
-    until(lambda: key in kube.log("apiserver"))
+    until_logged(lambda: kube.log("apiserver"), key)
     counter = 'apiserver_storage_decode_errors_total{group="hooked.example.com",resource="wells"}'
     assert f"{counter} 1.0" in request_ok(kube, "GET", "/metrics")
     assert kube.request("DELETE", f"{path}/old")[0] == 500

@@ -26,7 +26,7 @@ from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess
 from tests.support.custom_resources import define
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.scrapes import Scrape
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
@@ -173,7 +173,7 @@ def test_a_worker_that_cannot_start_backs_off_while_the_first_one_serves(server)
     policy = server.directory / "policy.yaml"
     hidden = policy.rename(policy.with_suffix(".hidden"))
     os.kill(worker, signal.SIGKILL)
-    until(lambda: "code=1 delay_s=0.2" in server.log("apiserver"))
+    until_logged(lambda: server.log("apiserver"), "code=1 delay_s=0.2")
     assert server.request("GET", MAPS)[0] == 200
     hidden.rename(policy)
     with on_each_worker(server) as connections:

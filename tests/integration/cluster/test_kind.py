@@ -18,7 +18,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
 from tests.support.machines.clusters import IMAGE, busybox_archive
 from tests.support.requirements import require
-from tests.support.waiting import until
+from tests.support.waiting import until_logged
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 
@@ -147,7 +147,7 @@ def test_the_api_server_gets_the_arguments_of_a_kubeadm_patch(user: User) -> Non
 def test_the_kubelets_and_controllers_get_their_patches(user: User) -> None:
     assert user.kubectl("get nodes -o jsonpath={.items[*].status.capacity.pods}") == "50 60"
     (log,) = user.home.rglob("logs/controller.log")
-    until(lambda: "node_monitor_grace_s=60.0" in log.read_text())
+    until_logged(log.read_text, "node_monitor_grace_s=60.0")
 
 
 async def test_a_dual_stack_service_gets_both_addresses_over_grpc(user: User) -> None:

@@ -17,7 +17,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.operations import faults
 from tests.support.local_cluster import LocalCluster, failing, run
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 pytestmark = pytest.mark.needs("kubectl")
 
@@ -78,7 +78,7 @@ def assert_recovers(cluster: LocalCluster, names: tuple[str, ...]) -> None:
         assert get(cluster, name, "/readyz") == (200, "ok")
         assert "\npybernetes_stale_watches 0.0\n" in get(cluster, name, "/metrics")[1]
         log = cluster.spec.logs / f"{name}.log"
-        until(lambda log=log: "watches work again" in log.read_text())
+        until_logged(log.read_text, "watches work again")
         assert "watches are stale" in log.read_text()
 
 

@@ -19,7 +19,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.paths import ROOT
 from tests.support.small_disk import small_disk
-from tests.support.waiting import until
+from tests.support.waiting import until_logged
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
@@ -168,7 +168,7 @@ def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_
         output = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
         assert "restarting the services" in output
         assert "node node-2 is Ready" in output
-        until(lambda: "new code" in (cluster.spec.logs / "proxy.log").read_text())
+        until_logged((cluster.spec.logs / "proxy.log").read_text, "new code")
         assert container_of(cluster) == container
     finally:
         cluster.down()

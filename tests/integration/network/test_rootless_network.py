@@ -27,7 +27,7 @@ from pybernetes.testing.ports import free_port
 from tests.support import rootless_user
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 from ..machines.test_bootstrap_kubeconfig import CLOSED, PROBE_SCRIPT
 from ..node.test_rootless_runtime import NOBODY, as_non_root
@@ -319,7 +319,7 @@ def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) ->
     old_proxy = run_dir.running_pids(rootless.spec.run)["proxy"]
     faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
-    until(lambda: 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text())
+    until_logged((rootless.spec.logs / "proxy.log").read_text, 'event="took over" unclaimed=0')
     assert wait_gone(old_proxy, WAIT_S)
     rootless.assert_pods_are_connected()
     assert before == [

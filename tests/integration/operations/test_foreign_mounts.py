@@ -15,7 +15,7 @@ from pybernetes.pytest import Clusters
 from tests.support.data_histories.clusters import Cluster, Refused, user_of
 from tests.support.gvisor import in_gvisor
 from tests.support.image_layers import archive, busybox
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("root", "namespaces", "busybox", "kubectl")]
 
@@ -74,7 +74,7 @@ def test_a_deleted_pv_stays_until_its_mount_is_gone(share):
         log = cluster.directory / f"logs/{volume.parents[1].name}.log"
         with bound(share, volume / "dataset"):
             cluster.kubectl("delete", "pod/one", "pvc/one")
-            until(lambda: f"mounted on {volume}/dataset." in log.read_text())
+            until_logged(log.read_text, f"mounted on {volume}/dataset.")
             assert volume.name in cluster.kubectl("get", "pv")
         until(lambda: cluster.kubectl("get", "pv"), "")
         assert not volume.exists()

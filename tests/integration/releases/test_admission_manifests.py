@@ -9,7 +9,7 @@ import yaml
 from tests.support import generated_chains
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.generated_replies import Peer
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 pytestmark = pytest.mark.quick
 
@@ -72,7 +72,7 @@ def test_policy_guards_admission_itself_and_is_reloaded(start, tmp_path):
     write(tmp_path, policy("worse"), binding())
     until(lambda: (create(api, "bad"), create(api, "worse")), (201, 422))
     write(tmp_path, binding())
-    until(lambda: "admission manifests not reloaded" in api.server.log("apiserver"))
+    until_logged(lambda: api.server.log("apiserver"), "admission manifests not reloaded")
     assert create(api, "worse") == 422
 
     api.post(BINDINGS, binding("stored"))  # it cannot bind the file's policy

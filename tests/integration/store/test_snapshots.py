@@ -9,7 +9,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.services.store.raft.journal import FIRST_INDEX
 from tests.support.local_store import LocalStore, Member, local_store
-from tests.support.waiting import until
+from tests.support.waiting import until, until_logged
 
 pytestmark = pytest.mark.core
 
@@ -88,7 +88,7 @@ def test_lagging_member_gets_a_snapshot_and_all_restart_from_snapshots(
         lagging.start()
         store.leader()
         assert states(store) == {state_of(leader)}
-        until(lambda: "snapshot installed" in lagging.log())
+        until_logged(lagging.log, "snapshot installed")
         # the snapshot includes history
         assert value_at(lagging, b"k0", last - WRITES + 1 + 100) == b"100"
         fill(lagging, WRITES, 12)

@@ -9,7 +9,7 @@ from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import issuer, local_store
-from tests.support.waiting import until
+from tests.support.waiting import until_logged
 
 pytestmark = pytest.mark.quick
 
@@ -49,7 +49,7 @@ def test_peer_with_a_certificate_for_another_name_is_rejected(tmp_path: Path) ->
             member.start()
         first, second, third = store.members
         store.wait_for_leader([first, second])
-        until(lambda: "its certificate is not that of 's3'" in first.log() + second.log())
+        until_logged(lambda: first.log() + second.log(), "its certificate is not that of 's3'")
         status = third.status()
         assert status is not None
         assert status.leader == 0

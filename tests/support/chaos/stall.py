@@ -65,8 +65,7 @@ def _unready(spec: ClusterSpec) -> list[str]:
 async def _resolve(server: str) -> None:
     """Look up the guestbook's Service in cluster DNS. Raises OSError."""
     loop = asyncio.get_running_loop()
-    # A new mix of upper and lower case each time misses the proxy's cache of responses.
-    name = "".join(random.choice((letter, letter.upper())) for letter in SERVICE_NAME)
+    name = _in_random_case(SERVICE_NAME)  # the proxy would answer a repeated query from its cache
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.setblocking(False)
         client.connect((server, DNS_PORT))
@@ -74,3 +73,7 @@ async def _resolve(server: str) -> None:
         response = dnslib.DNSRecord.parse(await loop.sock_recv(client, 512))
     if not response.rr:
         raise OSError(f"no address for {SERVICE_NAME}")
+
+
+def _in_random_case(name: str) -> str:
+    return "".join(random.choice((letter, letter.upper())) for letter in name)
