@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from pybernetes.component.metrics import histogram, labelled, labelled_histogram
+from pybernetes.component.metrics import counter, histogram, labelled, labelled_histogram
 from pybernetes.component.workqueue_metrics import queue_metrics
 from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.machinery.resource import Resource
@@ -82,6 +82,7 @@ class ApiServerMetrics:
         yield from self._storage_metrics()
         yield from self._store_watches.metrics()
         yield from self._webhook_metrics.collect()
+        yield from _declarative_validation_metrics()
         yield labelled(
             "aggregator_unavailable_apiservice",
             "Unavailable APIServices.",
@@ -235,6 +236,24 @@ class ApiServerMetrics:
             ("operation", "group", "resource"),
             self._store_timings.histograms.items(),
         )
+
+
+def _declarative_validation_metrics() -> "Iterator[Metric]":
+    """Yield the counters that Kubernetes' e2e suite requires to exist and to be 0.
+
+    Differs: Kubernetes validates some fields twice, by handwritten and by generated code, and
+    counts the faults of the latter. We have one implementation, so there is nothing to count.
+    """
+    yield counter(
+        "apiserver_validation_declarative_validation_mismatch_total",
+        "Always 0: this server has no declarative validation that could differ from its own.",
+        0,
+    )
+    yield counter(
+        "apiserver_validation_declarative_validation_panic_total",
+        "Always 0: this server has no declarative validation that could panic.",
+        0,
+    )
 
 
 def _group_version_resource(resource: Resource) -> tuple[str, str, str]:

@@ -158,3 +158,13 @@ def test_crd_creation_updates_workqueue_metrics(kube: ApiServerProcess) -> None:
     kube.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", body)
     kube.kubectl("wait", "--for=condition=Established", "crd/notes.example.com")
     assert scrape(kube).sum("workqueue_queue_duration_seconds_count", name="crd_controller") >= 1
+
+
+@pytest.mark.parametrize("fault", ["mismatch", "panic"])
+def test_the_declarative_validation_counters_exist_and_are_zero(
+    kube: ApiServerProcess, fault: str
+) -> None:
+    name = f"apiserver_validation_declarative_validation_{fault}_total"
+    lines = kube.request("GET", "/metrics")[1].splitlines()
+    assert f"# TYPE {name} counter" in lines
+    assert [float(line.split()[1]) for line in lines if line.startswith(name)] == [0]
