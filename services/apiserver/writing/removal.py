@@ -50,13 +50,14 @@ def delete_decision(
             raise errors.not_found(resource, name)
         review.record(old=versions.from_storage(old, served), new=None)  # for validating admission
         # `deletion` has Kubernetes' rules. Translate its result into a decision of `transact`.
-        match deletion.decide(old, options, strategy, resource, clock.now()):
+        current = versions.restored(old, served)
+        match deletion.decide(current, options, strategy, resource, clock.now()):
             case deletion.Remove(final_state):
                 return Remove(final_state)
             case deletion.Mark(obj):
                 return Store(obj)
             case _:
-                return Leave()
+                return Leave() if current == old else Store(current)
 
     return decide
 

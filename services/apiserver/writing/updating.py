@@ -119,14 +119,14 @@ class Update:
         served = self._served
         old_version = trees.text_at(stored_old, "metadata.resourceVersion")
         if old_version in self._awaiting_conversion:  # an earlier call needed a conversion webhook
-            return Store(versions.to_storage(self._awaiting_conversion[old_version], served))
+            return self._store(self._awaiting_conversion[old_version])
         current = None if stored_old is None else versions.from_storage(stored_old, served)
         # This takes the result of mutating admission if that has run, and otherwise calls
         # `requested_object`.
         desired = self._review.take_desired(current, self.requested_object)
         decision = self._decide_in_served_version(current, desired)
         if isinstance(decision, Leave) and current and versions.needs_migration(stored_old, served):
-            decision = Store(current)  # rewrite it in the CRD's current storage version
+            decision = Store(current)  # rewrite it by the CRD's current storage version and schema
 
         if isinstance(decision, Store):
             new = decision.tree
@@ -151,9 +151,16 @@ class Update:
         # If `to_storage` needs a conversion webhook, it raises MissingInput, and this method is
         # called again after the webhook has responded. That call must convert the same object.
         self._awaiting_conversion[old_version] = new
-        stored_new = versions.to_storage(new, served)
+        decision = self._store(new)
         del self._awaiting_conversion[old_version]
-        return Store(stored_new)
+        return decision
+
+    def _store(self, new: Json) -> Store:
+        """Return the decision to store an object. Raises MissingInput."""
+        stored = versions.to_storage(new, self._served)
+        if self._is_scale:  # setting the replicas may have created their parents, without defaults
+            versions.apply_schema(stored, self._served)
+        return Store(stored)
 
     def _decide_in_served_version(self, old: Json | None, new: Json) -> Decision:
         """Check the preconditions, validate and decide, all in the client's API version."""

@@ -80,6 +80,8 @@ class Catalogue:
             definition = self.definitions.get(f"{plural}.{group}")
             versions = definition.versions if definition is not None else ()
             paths = {path for version in versions for path in version.selectable}
+            if definition is not None and paths:
+                obj = definition.restored(obj)  # selectors match defaults too
             return {path: field_text(obj, path) for path in (*_METADATA, *sorted(paths))}
 
         return read

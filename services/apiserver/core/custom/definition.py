@@ -24,6 +24,7 @@ GROUP: Final = "apiextensions.k8s.io"
 PLURAL: Final = "customresourcedefinitions"
 DEFINITIONS: Final = Resource(GROUP, "v1", "CustomResourceDefinition", PLURAL, namespaced=False)
 FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
+_STATUS_DEFAULT: Final = "schema.openAPIV3Schema.properties.status.default"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,7 @@ class Definition:
         "changed_at",
         "conditions",
         "converter",
+        "defaults_status",
         "finalizers",
         "generation",
         "group",
@@ -119,7 +121,8 @@ class Definition:
         self.changed_at = revision
         """The revision of the last known change of the spec.
 
-        Custom resources that were written after it conform to the current schemas.
+        Custom resources that were written after it conform to the current schemas, except that
+        they may lack the default status.
         """
         if previous is not None and previous.uid == self.uid:
             # Earlier releases bump the generation when they mark a CRD for deletion.
@@ -131,6 +134,13 @@ class Definition:
             if is_spec_unchanged:
                 self.changed_at = previous.changed_at
         self.versions = tuple(_parse_version(version) for version in spec["versions"])
+        self.defaults_status = any(
+            trees.at(version, _STATUS_DEFAULT) is not None for version in spec["versions"]
+        )
+        """Whether a version has a default for `status` itself.
+
+        A create drops the status after defaulting, so only reads supply that default.
+        """
         self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether the conversion strategy is Webhook."""
         self.converter: WebhookConverter | None = None
@@ -162,6 +172,23 @@ class Definition:
         if self._objects is None:
             self._objects = Versions(self.tree()["spec"], self.converter)
         return self._objects
+
+    def restored(self, stored: Json) -> Json:
+        """Return a stored object as reads show it: pruned and defaulted by the current schema.
+
+        Kubernetes does this on every read. Here, an object that is known to conform is returned
+        itself, and any other as a copy.
+        """
+        revision = int(trees.text_at(stored, "metadata.resourceVersion") or 0)
+        if revision > self.changed_at and not self.lacks_default_status(stored):
+            return stored
+        copy: Json = orjson.loads(orjson.dumps(stored))
+        self.objects.prune_and_default(copy)
+        return copy
+
+    def lacks_default_status(self, stored: Json) -> bool:
+        """Return whether a stored object has no status, although the CRD has a default for it."""
+        return self.defaults_status and "status" not in stored
 
     def schema(self, version: str) -> Json:
         """Return a version's schema, parsed afresh from the stored bytes."""

@@ -4,8 +4,8 @@ The functions below convert objects between that version and the storage version
 `Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
 
 A `Definition` is a parsed CRD, and its `objects` are the `Versions` that convert its objects.
-`definition.changed_at` is the store revision at which the CRD last changed. An object that was
-written after it conforms to the current schema already.
+Reads must show an object as `Definition.restored` returns it. For most objects, the stored bytes
+are known to be just that, and are not parsed.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,6 @@ from pybernetes.schema.custom import CustomType
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import SUBRESOURCE_VERBS, Subresource, Type
 
-from .. import trees
 from ..watching.entry import Entry
 from .definition import Definition, Version
 from .strategy import CustomStrategy
@@ -115,11 +114,8 @@ def from_storage(obj: Json, served: CustomResource) -> Json:
 
     Raises Unconverted.
     """
-    versions = served.definition.objects
-    # An object that was written before the CRD last changed may not conform to its schema.
-    if int(trees.text_at(obj, "metadata.resourceVersion") or 0) <= served.definition.changed_at:
-        versions.prune_and_default(obj)
-    return versions.converted(obj, served.resource.api_version)
+    definition = served.definition
+    return definition.objects.converted(definition.restored(obj), served.resource.api_version)
 
 
 def in_version(obj: Json, api_version: str, served: CustomResource) -> tuple[Type, Json] | None:
@@ -142,15 +138,19 @@ def json_of(entry: Entry, served: CustomResource) -> bytes:
 
     Raises Unconverted.
     """
+    definition = served.definition
+    if entry.written_at <= definition.changed_at:  # the current schema has to be applied to it
+        return entry.form(served.form, lambda raw: _restored_json(orjson.loads(raw), served))
     raw = entry.raw
-    if entry.revision > served.definition.changed_at:
-        if raw.startswith(served.head):  # it is stored in the served version
-            return raw
-        return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
-    # The object is older than the current schema, which has to be applied to it.
-    return entry.form(
-        served.form, lambda raw: orjson.dumps(from_storage(orjson.loads(raw), served))
-    )
+    if raw.startswith(served.head) and not definition.defaults_status:
+        return raw
+    return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
+
+
+def _restored_json(stored: Json, served: CustomResource) -> bytes:
+    versions = served.definition.objects
+    versions.prune_and_default(stored)
+    return orjson.dumps(versions.converted(stored, served.resource.api_version))
 
 
 def written(raw: bytes, served: CustomResource) -> bytes:
@@ -158,7 +158,11 @@ def written(raw: bytes, served: CustomResource) -> bytes:
 
     Raises Unconverted.
     """
-    if raw.startswith(served.head):
+    if served.definition.defaults_status:
+        stored = orjson.loads(raw)
+        if served.definition.lacks_default_status(stored):
+            return _restored_json(stored, served)
+    if raw.startswith(served.head):  # it is stored in the served version
         return raw
     versions = served.definition.objects
     storage_version = served.storage.version

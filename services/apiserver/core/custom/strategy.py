@@ -58,14 +58,12 @@ class CustomStrategy(Strategy):
         """Reset the fields that this endpoint may not change, and bump the generation."""
         if ctx.subresource == "status":
             # Turn `new`, in place, into a copy of the old object with the new status.
-            status = new.pop("status", None)
+            status = {"status": new["status"]} if "status" in new else {}  # it may be null
             new.clear()
             new.update(old)
             new["metadata"] = dict(old["metadata"])
-            if status is None:
-                new.pop("status", None)
-            else:
-                new["status"] = status
+            new.pop("status", None)
+            new.update(status)
             return
         if self.has_status:
             new.pop("status", None)

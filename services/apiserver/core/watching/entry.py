@@ -59,6 +59,7 @@ class Entry:
         "namespace",
         "raw",
         "revision",
+        "written_at",
     )
 
     def __init__(
@@ -71,6 +72,8 @@ class Entry:
         self.raw: Final = raw
         """The object's JSON, including its resourceVersion."""
         self.revision: Final = revision
+        self.written_at = revision
+        """The revision that wrote the object; earlier than `revision` in a DELETED event."""
         self._fields_of = fields_of
         self._labels: Mapping[str, str] | None = None
         self._fields: Mapping[str, str] | None = None
@@ -120,7 +123,9 @@ class Entry:
     def at(self, revision: int) -> "Entry":
         """Return the same object with a later resourceVersion."""
         raw = with_version(without_version(self.raw), revision)
-        return Entry(self.key, self.namespace, raw, revision, self._fields_of)
+        later = Entry(self.key, self.namespace, raw, revision, self._fields_of)
+        later.written_at = self.written_at
+        return later
 
 
 def value_of(tree: Json) -> bytes:

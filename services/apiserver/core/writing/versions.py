@@ -6,6 +6,7 @@ a built-in one. `served` is the resource in the version that the client has aske
 
 import orjson
 
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
@@ -37,11 +38,25 @@ def from_storage(obj: Json, served: ResourceType) -> Json:
     return convert.from_storage(obj, served.resource)
 
 
+def restored(stored: Json, served: ResourceType) -> Json:
+    """Return a stored object in its own version, with the defaults that reads give it."""
+    return served.definition.restored(stored) if isinstance(served, CustomResource) else stored
+
+
+def apply_schema(stored: Json, served: ResourceType) -> None:
+    """Prune and default, in place, a custom resource that is about to be stored."""
+    if isinstance(served, CustomResource):
+        served.definition.objects.prune_and_default(stored)
+
+
 def needs_migration(stored: Json | None, served: ResourceType) -> bool:
-    """Return whether a custom resource is stored in an earlier storage version."""
+    """Return whether a custom resource is stored in an earlier version, or unlike reads show it."""
     if stored is None or not isinstance(served, CustomResource):
         return False
-    return bool(stored["apiVersion"] != served.storage.api_version)
+    if stored["apiVersion"] != served.storage.api_version:
+        return True
+    as_read = served.definition.restored(stored)
+    return as_read is not stored and not equal(as_read, stored)
 
 
 def to_version(served: ResourceType, obj: Json, version: str) -> tuple[Type, Json] | None:
