@@ -42,7 +42,7 @@ class NodeRestriction:
             return  # the user is not a node
         resource = attributes.resource
         subresource = attributes.subresource
-        if not node:  # the user is in the nodes' group, but its name is not that of a node
+        if not node:  # the user's name is only the prefix
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
             await self._caches.catch_up()  # a cached pod may be an earlier one with the same name

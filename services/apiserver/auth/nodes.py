@@ -47,10 +47,13 @@ _NO_OPINION = Verdict(allowed=False)
 
 
 def node_name_of(user: Requester) -> str | None:
-    """Return a user's node name; "" if it cannot be determined, None for non-nodes."""
-    if GROUP not in user.groups:
+    """Return the name of the node that a user is, which can be empty; None for other users.
+
+    A node has both the group and the prefix. Kubernetes: `NodeIdentity`.
+    """
+    if GROUP not in user.groups or not user.name.startswith(PREFIX):
         return None
-    return user.name.removeprefix(PREFIX) if user.name.startswith(PREFIX) else ""
+    return user.name.removeprefix(PREFIX)
 
 
 class Nodes:

@@ -166,6 +166,28 @@ def test_node_authorizer_evaluates_field_selectors_in_reviews(session: Session) 
     }
 
 
+@pytest.mark.parametrize(
+    ("user", "group", "status"),
+    [
+        (NODE, "system:nodes", {"allowed": True}),
+        (NODE, "others", {"allowed": False}),
+        ("ann", "system:nodes", {"allowed": False}),
+        (
+            "system:node:",
+            "system:nodes",
+            {"allowed": False, "reason": 'unknown node for user "system:node:"'},
+        ),
+    ],
+)
+def test_node_authorizer_needs_both_the_group_and_the_prefix(
+    session: Session, user: str, group: str, status: object
+) -> None:
+    attributes = {"verb": "list", "resource": "services"}
+    spec = {"user": user, "groups": [group], "resourceAttributes": attributes}
+    path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
+    assert session.server.request("POST", path, {"spec": spec})[1]["status"] == status
+
+
 def test_default_roles_are_restored_at_startup(kube: ApiServerProcess) -> None:
     roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
     assert kube.request("DELETE", f"{roles}/system:discovery")[0] == 200

@@ -208,3 +208,18 @@ async def test_node_gets_tokens_for_the_csi_drivers_of_a_pod(source: Json) -> No
         request = admission_attributes("ServiceAccount", subresource="token", spec=spec)
         with outcome:
             await plugin.validate(replace(request, user=User("system:node:n1", ("system:nodes",))))
+
+
+@pytest.mark.parametrize(
+    ("user", "refusal"),
+    [
+        (User("ann", ("system:nodes",)), None),
+        (User("system:node:n1", ("others",)), None),
+        (User("system:node:n1", ("system:nodes",)), "can only create mirror pods"),
+        (User("system:node:", ("system:nodes",)), "could not determine node from user"),
+    ],
+)
+async def test_a_node_has_both_the_group_and_the_prefix(user: User, refusal: str | None) -> None:
+    plugin = NodeRestriction(Objects(), Authorizers((Rules(),)))
+    with nullcontext() if refusal is None else pytest.raises(Forbidden, match=refusal):
+        await plugin.validate(replace(admission_attributes("Pod", spec={}), user=user))
