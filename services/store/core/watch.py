@@ -33,6 +33,8 @@ class Watcher:
     """The exclusive end of the range; empty for a single key, and ALL_FROM for no limit."""
     next_revision: int
     """The first revision not yet delivered."""
+    start_revision: int = 0
+    """The first revision that the client asked for; 0 means from now on."""
     want_puts: bool = True
     want_deletes: bool = True
     with_previous: bool = False
@@ -45,6 +47,14 @@ class Watcher:
     def __post_init__(self) -> None:
         """Precompute `is_unfiltered`, which is read for every write."""
         self.is_unfiltered = self.want_puts and self.want_deletes and not self.with_previous
+
+    def has_started(self, revision: int) -> bool:
+        """Return whether a member at `revision` has reached the watcher's start.
+
+        Until then the watcher gets no progress. A client resumes after the revision of the last
+        progress response, so a lagging member would make it repeat old events.
+        """
+        return revision >= self.start_revision
 
     def wants(self, record: KeyValue) -> bool:
         """Return whether a write in the watcher's range should be delivered to it."""

@@ -96,7 +96,8 @@ class Stream:
                 if self._outbox:
                     continue
                 self._is_progress_requested = False
-                return self._response(PROGRESS_ID)
+                if self._have_all_watchers_started():
+                    return self._response(PROGRESS_ID)
             self._wake.clear()
             await self._wake.wait()
 
@@ -115,6 +116,7 @@ class Stream:
             key=request.key or LOWEST_KEY,
             end=request.range_end,
             next_revision=request.start_revision if request.start_revision > 0 else revision + 1,
+            start_revision=request.start_revision,
             want_puts=pb.WatchCreateRequest.NOPUT not in request.filters,
             want_deletes=pb.WatchCreateRequest.NODELETE not in request.filters,
             with_previous=request.prev_kv,
@@ -141,7 +143,10 @@ class Stream:
             self._send_or_enqueue(self._response(id, canceled=True))
 
     def request_progress(self) -> None:
-        """Send a progress response once all of the stream's watchers are synced."""
+        """Send a progress response once all of the stream's watchers are synced.
+
+        The request is dropped if a watcher has not started then. etcd: `progressIfSync`.
+        """
         self._is_progress_requested = True
         self._wake.set()
 
@@ -182,13 +187,18 @@ class Stream:
 
     def notify_progress(self) -> None:
         """Send a progress notification to each idle, synced watcher that requested them."""
+        revision = self._hub.notified_revision
         for watcher in self._watchers.values():
             is_due = watcher.wants_progress and watcher.id not in self._ids_with_events
-            if is_due and watcher not in self._unsynced:
+            if is_due and watcher not in self._unsynced and watcher.has_started(revision):
                 self._send_or_enqueue(self._response(watcher.id))
         self._ids_with_events.clear()
 
     # Internals.
+
+    def _have_all_watchers_started(self) -> bool:
+        revision = self._hub.notified_revision
+        return all(watcher.has_started(revision) for watcher in self._watchers.values())
 
     def _allocate_id(self) -> int:
         while self._next_id in self._watchers:

@@ -33,6 +33,7 @@ class WatchingClient:
         )
         self._with_previous = rng.random() < 0.3
         self._next = 2
+        self._start = self._next  # of the current stream
         self.events = 0
         self.compacted = 0
 
@@ -43,6 +44,7 @@ class WatchingClient:
             member = self._world.members[self._rng.choice(self._world.names)]
             if member.process is None or member.life is None:
                 continue
+            self._start = self._next
             arrived: asyncio.Queue[bytes] = asyncio.Queue()
             watching = member.process.spawn(self._serve(member.life, arrived))
             reading = self._world.loop.create_task(self._read(arrived))
@@ -104,6 +106,8 @@ class WatchingClient:
             last = response.events[-1].kv.mod_revision
         elif response.created:
             return
+        elif last < self._start:
+            self._truth.fail(f"I2: a watch from {self._start} got progress at {last}")
         expected = [
             record
             for revision in range(self._next, last + 1)
