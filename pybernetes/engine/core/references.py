@@ -5,6 +5,7 @@ Source: distribution, reference/regexp.go and normalize.go.
 
 import re
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -23,6 +24,8 @@ _COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
 _PATH = re.compile(f"{_COMPONENT}(?:/{_COMPONENT})*")
 _TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 _IMAGE_ID = re.compile("[a-f0-9]{64}")
+_ANY_DIGEST = re.compile("sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}")
+_INVALID = "invalid reference format"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,26 +53,24 @@ class Reference:
 
 
 def parse(text: str) -> Reference:
-    """Parse an image reference; a digest takes precedence over a tag. Raises ValueError."""
-    if _IMAGE_ID.fullmatch(text):
-        raise ValueError(
-            f"invalid repository name ({text}), cannot specify 64-byte hexadecimal strings"
-        )
-    registry, rest = _split_registry(text)
-    rest, at_sign, digest = rest.partition("@")
-    path, colon, tag = rest.partition(":")
-    if path != path.lower():
-        raise ValueError(f"invalid reference format: repository name ({path}) must be lowercase")
-    is_name_valid = _HOST.fullmatch(registry) and _PATH.fullmatch(path)
-    is_tag_valid = not colon or _TAG.fullmatch(tag)
-    is_digest_valid = not at_sign or DIGEST.fullmatch(digest)
-    if not (is_name_valid and is_tag_valid and is_digest_valid):
-        raise ValueError("invalid reference format")
-    if len(path) > PATH_CHARACTERS_MAX:
-        raise ValueError(f"repository name must not be more than {PATH_CHARACTERS_MAX} characters")
+    """Parse an image reference; a digest takes precedence over a tag. Raises ValueError.
+
+    Unlike Docker's grammar, it allows only what can be pulled here: a valid host, and SHA-256.
+    """
+    registry, path, tag, digest = _split(text)
+    if not _HOST.fullmatch(registry) or (digest and not DIGEST.fullmatch(digest)):
+        raise ValueError(_INVALID)
     if digest:
         return Reference(registry, path, digest=digest)
-    return Reference(registry, path, tag=tag or DEFAULT_TAG)
+    return Reference(registry, path, tag=tag)
+
+
+def means_latest(text: str) -> bool:
+    """Return whether a reference is well formed, and has or implies the tag `latest`."""
+    try:
+        return _split(text).tag == DEFAULT_TAG
+    except ValueError:
+        return False
 
 
 def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
@@ -102,6 +103,36 @@ def alias_for(*, typed: str, actual: str) -> str | None:
     if typed_reference == actual_reference or not is_short_form:
         return None
     return str(typed_reference)
+
+
+class _Parts(NamedTuple):
+    registry: str
+    path: str
+    tag: str
+    """Empty only if there is a digest."""
+    digest: str
+
+
+def _split(text: str) -> _Parts:
+    """Split a reference by Docker's grammar. Raises ValueError. Kubernetes: `ParseImageName`."""
+    if _IMAGE_ID.fullmatch(text):
+        raise ValueError(
+            f"invalid repository name ({text}), cannot specify 64-byte hexadecimal strings"
+        )
+    registry, rest = _split_registry(text)
+    rest, at_sign, digest = rest.partition("@")
+    path, colon, tag = rest.partition(":")
+    if path != path.lower():
+        raise ValueError(f"{_INVALID}: repository name ({path}) must be lowercase")
+    # The grammar reads a registry that is no host name, such as `my_host.com`, as part of the path.
+    full_path = path if _HOST.fullmatch(registry) else f"{registry}/{path}"
+    is_tag_valid = not colon or _TAG.fullmatch(tag)
+    is_digest_valid = not at_sign or _ANY_DIGEST.fullmatch(digest)
+    if not (_PATH.fullmatch(full_path) and is_tag_valid and is_digest_valid):
+        raise ValueError(_INVALID)
+    if len(full_path) > PATH_CHARACTERS_MAX:
+        raise ValueError(f"repository name must not be more than {PATH_CHARACTERS_MAX} characters")
+    return _Parts(registry, path, tag if tag or digest else DEFAULT_TAG, digest)
 
 
 def _split_registry(text: str) -> tuple[str, str]:

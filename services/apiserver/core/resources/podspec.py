@@ -5,6 +5,7 @@ Source: Kubernetes pkg/apis/core/v1/defaults.go and pkg/apis/core/validation/val
 
 from collections.abc import Mapping
 
+from pybernetes.engine.core import references
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
@@ -61,13 +62,8 @@ def default_template(obj: Json, path: str = "spec.template.spec") -> None:
 
 
 def default_pull_policy(image: str) -> str:
-    """Return the default imagePullPolicy: Always for an explicit or implied `latest` tag."""
-    name, _, digest = image.partition("@")
-    _, _, last_segment = name.rpartition("/")  # a registry's host may have a colon too
-    _, colon, tag = last_segment.partition(":")
-    implies_latest = name and not colon and not digest
-    is_latest = tag == "latest" or implies_latest
-    return "Always" if is_latest else "IfNotPresent"
+    """Return the default imagePullPolicy. A name that cannot be parsed has no tag `latest`."""
+    return "Always" if references.means_latest(image) else "IfNotPresent"
 
 
 def round_resources(resources: Json) -> None:

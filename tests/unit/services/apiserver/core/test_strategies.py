@@ -136,6 +136,10 @@ def test_requests_default_to_limits_and_set_the_qos_class() -> None:
         ("nginx:1.25", "IfNotPresent"),
         ("registry:5000/nginx", "Always"),
         ("nginx@sha256:abc", "IfNotPresent"),
+        (f"nginx:latest@sha512:{'a' * 128}", "Always"),
+        ("my_host.com/nginx", "Always"),
+        ("${IMAGE}", "IfNotPresent"),
+        ("org/App:latest", "IfNotPresent"),
     ],
 )
 def test_pull_policy_defaults_to_always_for_latest_or_no_tag(image: str, policy: str) -> None:
