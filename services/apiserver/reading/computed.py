@@ -1,9 +1,11 @@
 """Reads of virtual resources, whose objects are computed on demand and never stored.
 
-Their lists are always complete and current; pagination and resourceVersion are ignored.
+Their lists are always current, and ignore `limit` and resourceVersion. A list is complete unless it
+has to fit a gRPC message; each of its pages is then computed anew.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from math import inf
 
 import orjson
 
@@ -16,6 +18,7 @@ from ..core.watching.entry import Entry
 from ..core.watching.segments import cut
 from ..core.watching.selection import Selection
 from ..storage import paths
+from .paging import Token
 from .reader import Listed, ListOptions
 
 Provider = Callable[[Selection], Awaitable[Sequence[Json]]]
@@ -49,8 +52,12 @@ class Computed:
     ) -> Listed:
         """Return the selected objects."""
         entries = await self._compute(served.resource, selection)
+        prefix = paths.prefix(served.resource)
+        if options.continue_ and options.message_bytes < inf:
+            start = Token.decode(options.continue_).start
+            entries = [entry for entry in entries if entry.key >= prefix + start]
         # A list is returned in chunks, called segments. Unstored objects have no revision.
-        return Listed(segments=tuple(cut([*entries])), revision=0)
+        return Listed(segments=tuple(cut([*entries])), revision=0, prefix=prefix)
 
     async def _compute(self, resource: Resource, selection: Selection) -> Sequence[Entry]:
         fields_of = strategies.for_resource(resource.group, resource.plural).selectable_fields

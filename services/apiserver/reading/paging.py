@@ -66,7 +66,7 @@ class Token:
         is_known = raw.get("v") == _FORMAT and isinstance(start, str)
         if not is_known or revision.__class__ is not int or not NEWEST <= revision < 2**63:
             raise BadRequest("continue key is not valid: server does not recognize it")
-        if revision == 0 or start.startswith("/") or ".." in start:
+        if revision == 0 or start.startswith("/") or ".." in start.split("/"):
             raise BadRequest("continue key is not valid")
         return cls(revision, start)
 
@@ -106,11 +106,20 @@ async def read_page(
         if limit > 0 and (len(items) == limit or bytes_left <= 0):
             last = items[-1].key
             remaining = objects.count(prefix, last) if selection.selects_all else None
-            next_start = last[len(prefix) :] + "\0"  # the smallest key after `last`
-            return Page(items, next_start, remaining)
+            return Page(items, start_after(last, prefix), remaining)
         items.append(entry)
         bytes_left -= len(entry.raw)
-    return Page(items, following="", remaining=None)
+    return last_page(items, selection)
+
+
+def last_page(items: list[Entry], selection: Selection) -> Page:
+    """Return the page that ends a list."""
+    return Page(items, following="", remaining=0 if selection.selects_all else None)
+
+
+def start_after(key: str, prefix: str) -> str:
+    """Return the smallest key after `key`, relative to the list's prefix."""
+    return key[len(prefix) :] + "\0"
 
 
 class Snapshots:

@@ -21,6 +21,7 @@ Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
+from itertools import islice
 from math import inf
 
 from pybernetes.machinery import errors
@@ -40,14 +41,23 @@ from ..storage.cache import Caches
 from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
 from .conversions import ensure_converted
 from .converted_fields import split_selection
-from .paging import NEWEST, Page, Snapshots, Token, expired_token_error, read_page
+from .paging import (
+    NEWEST,
+    Page,
+    Snapshots,
+    Token,
+    expired_token_error,
+    last_page,
+    read_page,
+    start_after,
+)
 
 GET_CACHE_WAIT_S = 0.5
 LIST_CACHE_WAIT_S = 3.0
 """How long a consistent read waits for the caches. A list is expensive for the store."""
 
 PAGE_SHARE = 16
-"""A page is limited to 1/PAGE_SHARE of the largest allowed response (`message_bytes`), because
+"""A page is read up to 1/PAGE_SHARE of the largest allowed response (`message_bytes`), because
 encoding a page blocks other requests.
 """
 
@@ -68,7 +78,7 @@ class ListOptions:
 
     @property
     def page_bytes(self) -> float:
-        """The page size limit in bytes; a page ends with the object that reaches it."""
+        """The stored size at which reading a page ends, with the object that reaches it."""
         return self.message_bytes / PAGE_SHARE
 
 
@@ -82,6 +92,8 @@ class Listed:
     continue_: str = ""
     remaining: int | None = None
     """The number of objects after this page; unknown with selectors."""
+    prefix: str = ""
+    """The part of the objects' keys that a page's continue token leaves out."""
 
     @property
     def items(self) -> Iterator[Entry]:
@@ -97,6 +109,20 @@ class Listed:
             if self.remaining is not None:
                 metadata["remainingItemCount"] = self.remaining
         return metadata
+
+    def first(self, count: int) -> "Listed":
+        """Return this page with only its first `count` objects, continued by the others."""
+        omitted = sum([len(segment.entries) for segment in self.segments]) - count
+        if not omitted:
+            return self
+        items = list(islice(self.items, count))
+        token = Token(self.revision or NEWEST, start_after(items[-1].key, self.prefix))
+        return replace(
+            self,
+            segments=tuple(into_segments(items)),
+            continue_=token.encode(),
+            remaining=None if self.remaining is None else self.remaining + omitted,
+        )
 
 
 class Reader:
@@ -235,7 +261,7 @@ class Reader:
             page = await read_page(
                 snapshot, prefix, selection, options.limit, token.start, options.page_bytes
             )
-            return _page_to_list(page, token.revision)
+            return _page_to_list(page, token.revision, prefix)
         try:
             return await self._list_from_store(
                 stored, prefix, token.start, token.revision, selection, options
@@ -275,7 +301,7 @@ class Reader:
         )
         if page.following:  # the start key of the next page, if there is one
             self._snapshots.keep(stored, revision, snapshot)
-        return _page_to_list(page, revision)
+        return _page_to_list(page, revision, prefix)
 
     async def _list_from_store(
         self,
@@ -304,10 +330,10 @@ class Reader:
                     items_left = page.count - index - 1
                     is_full = limit > 0 and (len(entries) == limit or size >= options.page_bytes)
                     if is_full and items_left:
-                        next_start = record.key[len(prefix) :] + "\0"  # the next possible key
+                        next_start = start_after(record.key, prefix)
                         remaining = items_left if selection.selects_all else None
-                        return _page_to_list(Page(entries, next_start, remaining), revision)
-        return _page_to_list(Page(entries, following="", remaining=None), revision)
+                        return _page_to_list(Page(entries, next_start, remaining), revision, prefix)
+        return _page_to_list(last_page(entries, selection), revision, prefix)
 
     def _decode_past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
         """Decode an object as it was at an old revision.
@@ -331,9 +357,9 @@ def _check_size(list_result: Listed, bytes_max: float) -> None:
         )
 
 
-def _page_to_list(page: Page, revision: int) -> Listed:
+def _page_to_list(page: Page, revision: int, prefix: str) -> Listed:
     token = Token(revision, page.following).encode() if page.following else ""
-    return Listed(tuple(into_segments(page.items)), revision, token, page.remaining)
+    return Listed(tuple(into_segments(page.items)), revision, token, page.remaining, prefix)
 
 
 def _check_options(options: ListOptions) -> None:

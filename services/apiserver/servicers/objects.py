@@ -44,6 +44,7 @@ from ..writing.ownership import check_manager
 from ..writing.patches import PatchRequest, PatchType, patch_type
 from ..writing.registry import Options, Written
 from .gate import Call, Gate
+from .list_replies import list_reply
 from .payloads import Payload, payload_of
 from .refs import (
     access_of,
@@ -119,12 +120,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 message_bytes=MESSAGE_BYTES_MAX,
             )
             list_result = await self._operations.list(target, _selectors(selection), options)
-            reply = pb.ListReply(
-                items=[payload.of_entry(item, target.served) for item in list_result.items],
-                resource_version=str(list_result.revision),
-                remaining_item_count=list_result.remaining or 0,
-            )
-            setattr(reply, "continue", list_result.continue_)
+            reply = list_reply(list_result, payload, target.served, is_paged=request.limit > 0)
             call.record_response(200)
             return reply
 

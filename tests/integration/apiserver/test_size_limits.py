@@ -76,7 +76,7 @@ async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerP
             ref=SECRETS, limit=COUNT, resource_version=str(revision), resource_version_match="Exact"
         )
         page = await ObjectsStub(channel).List(exact)
-        assert (len(page.items), page.remaining_item_count) == (3, COUNT - 3)
+        assert (len(page.items), page.remaining_item_count) == (2, COUNT - 2)
         client = ObjectsClient(channel, field_manager="test", timeout_s=60)
         secrets = await client.list(Secret, "default")
         assert [each.metadata.name for each in secrets.items] == [f"s{n:02}" for n in range(COUNT)]

@@ -107,6 +107,11 @@ def test_invalid_continue_token_is_rejected(text: str) -> None:
         Token.decode(text)
 
 
+def test_a_page_can_end_with_a_name_that_has_two_dots() -> None:
+    token = Token(1, "a..b\0")
+    assert Token.decode(token.encode()) == token
+
+
 def test_expired_continue_error_has_a_token_to_resume_with() -> None:
     status = expired_token_error("default/a\0").to_status()
     assert (status["code"], status["reason"]) == (410, "Expired")
