@@ -1,8 +1,9 @@
-"""Local PVs on a block device with `volumeMode: Filesystem`: formats and mounts the device.
+"""Local PVs on a block device with `volumeMode: Filesystem`: formats, mounts and expands it.
 
 Each pod has its own mount of the one file system, so the last pod's teardown releases the device.
 
-Source: Kubernetes pkg/volume/local (MountDevice), staging/src/k8s.io/mount-utils (FormatAndMount).
+Source: Kubernetes pkg/volume/local (MountDevice), staging/src/k8s.io/mount-utils (FormatAndMount,
+ResizeFs).
 """
 
 import asyncio
@@ -14,6 +15,7 @@ from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.uninterrupted import finish, in_thread
 
 from ..core.pods.environment import ConfigError
+from ..core.volumes.expansion import ExpansionError
 from ..core.volumes.kinds import Local, Remote
 from . import ownership, remote
 
@@ -52,6 +54,32 @@ class Disks:
             # Give the files to the fsGroup.
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
         return target
+
+
+async def expand(device: str, mount_point: Path) -> None:
+    """Grow a mounted file system to the size of its device. Raises ExpansionError."""
+    commands = {
+        "ext3": ("resize2fs", device),
+        "ext4": ("resize2fs", device),
+        "xfs": ("xfs_growfs", "-d", str(mount_point)),
+        "btrfs": ("btrfs", "filesystem", "resize", "max", str(mount_point)),
+    }
+    try:
+        probe = ("-p", "-s", "TYPE", "-o", "value", device)
+        status, output = await remote.run("blkid", *probe, subject=device)
+        if status:
+            raise ExpansionError(f'failed to get the format of "{device}": {output.strip()}')
+        fs_type = output.strip()
+        if fs_type not in commands:
+            text = f"resize of format {fs_type} is not supported for device {device}"
+            raise ExpansionError(f"ResizeFS.Resize - {text} mounted at {mount_point}")
+        program, *arguments = commands[fs_type]
+        status, output = await finish(remote.run(program, *arguments, subject=device))
+    except (ConfigError, OSError) as error:
+        raise ExpansionError(f"resize of device {device} failed: {error}") from error
+    if status:
+        text = f"resize of device {device} failed: exit status {status}"
+        raise ExpansionError(f"{text}. {program} output: {output}")
 
 
 async def _format_if_empty(volume: Local, fs_type: str) -> None:

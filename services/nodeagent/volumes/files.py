@@ -3,6 +3,7 @@
 - `volumes/UID/NAME`: a volume; either a plain directory or a mount point
 - `memory/UID/NAME`: a volume with secret files that the agent writes (memory.py)
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
+- `volumes/UID/..held_volumes/`: the ReadWriteOncePod volumes that the pod holds (exclusive.py)
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
 - `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/mounter.py)
 
@@ -75,9 +76,7 @@ def prepare(
     matches. `track_mount` is entered with each volume's name during its setup. Raises NotMounted.
     """
     volume_paths: dict[str, Path] = {}
-    if not pod_dir.is_dir():
-        pod_dir.parent.mkdir(parents=True, exist_ok=True)
-        pod_dir.parent.chmod(0o700)  # pod data is private from the host's other users
+    create_parent(pod_dir)
     for content in contents:
         if not isinstance(content, Empty | Written | Host | Local):
             continue
@@ -89,6 +88,13 @@ def prepare(
         except (OSError, ConfigError) as error:
             raise setup_error(label(content), error) from error
     return volume_paths
+
+
+def create_parent(pod_dir: Path) -> None:
+    """Create the directory that has all pods' directories. Raises OSError."""
+    if not pod_dir.is_dir():
+        pod_dir.parent.mkdir(parents=True, exist_ok=True)
+        pod_dir.parent.chmod(0o700)  # pod data is private from the host's other users
 
 
 def _prepare_volume(

@@ -32,15 +32,17 @@ from ..core.images.pull_secrets import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.contents import contents
+from ..core.volumes.expansion import Expandable, expandable_volumes
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import setup_error
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
-from . import files, layers, ownership, paths, provisioned, remote
+from . import disks, files, layers, ownership, paths, provisioned, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry
-from .disks import Disks
+from .exclusive import ExclusiveVolumes
+from .expander import Expander
 from .metrics import VolumeMetrics
 from .node_paths import NodePaths
 
@@ -81,7 +83,9 @@ class PodVolumes:
         self._node_paths = NodePaths(config)
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers, runtime.owners)
-        self._disks = Disks(runtime.owners)
+        self._disks = disks.Disks(runtime.owners)
+        self._exclusive = ExclusiveVolumes(config.data_dir)
+        self.expander = Expander(client, recorder, config.node_name, self._expand)
         self._agent_started_at = SystemClock().now().replace(microsecond=0)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
@@ -116,6 +120,8 @@ class PodVolumes:
         """
         uid = pod.metadata.uid
         declared = self._resolve_contents(pod, references, ip, is_mounted=uid in self._last_written)
+        is_new_pod = not _has_run(pod)
+        self._acquire_exclusive(pod, declared, is_new_pod=is_new_pod)
         declared = [await self._ensure_pv_directory(pod, volume, references) for volume in declared]
         resolved = declared
         if self._node_paths.applies_to(declared):
@@ -127,6 +133,8 @@ class PodVolumes:
             if isinstance(volume, Csi | Remote):
                 with self.metrics.track_mount(uid, volume.name):
                     volume_paths[volume.name] = await self._mount_csi_or_nfs(pod, volume)
+        for mount in expandable_volumes(pod, declared, references):
+            await self.expander.follow(mount, is_new_pod=is_new_pod)
         if self.are_pending(pod):
             self._mounted_pods.add(uid)
             self.on_change(uid)  # the status shows the pod IP during the pulls that follow
@@ -136,6 +144,17 @@ class PodVolumes:
                     volume_paths[volume.name] = await self._mount_image(pod, volume, references)
         self.metrics.record_in_use(uid)
         return ReadyVolumes(declared=declared, resolved=resolved, paths=volume_paths)
+
+    def _acquire_exclusive(
+        self, pod: Pod, declared: Sequence[Content], *, is_new_pod: bool
+    ) -> None:
+        """Let a pod hold its ReadWriteOncePod volumes. Raises NotMounted."""
+        for volume in declared:
+            if isinstance(volume, Csi | Local) and volume.is_exclusive:
+                try:
+                    self._exclusive.acquire(pod.metadata.uid, volume, is_new_pod=is_new_pod)
+                except (ConfigError, OSError) as error:
+                    raise setup_error(label(volume), error) from error
 
     async def _warn_of_hidden_paths(self, pod: Pod, declared: Sequence[Content]) -> None:
         for path in await in_thread(self._node_paths.forbidden_paths, declared):
@@ -178,6 +197,9 @@ class PodVolumes:
         uid = pod.metadata.uid
         resolved = self._resolve_contents(pod, references, ip, is_mounted=True)
         self.metrics.record_in_use(uid)  # its containers are running
+        self._acquire_exclusive(pod, resolved, is_new_pod=False)
+        for mount in expandable_volumes(pod, resolved, references):
+            await self.expander.follow(mount, is_new_pod=False)
         written = [
             volume for volume in resolved if isinstance(volume, Written) and not volume.error
         ]
@@ -206,21 +228,24 @@ class PodVolumes:
 
         Unlike `remove`, this keeps the termination messages of the pod's containers.
         """
-        pod_dir = files.root_of(self._config.data_dir, uid)
-        await self._csi.unmount_all(pod_dir)
-        await in_thread(files.release, pod_dir)
-        self.metrics.forget(uid)
+        await self._tear_down(uid, files.release)
 
     async def remove(self, uid: str) -> None:
         """Remove all volumes of a pod; persistent data is kept. Raises OSError."""
-        pod_dir = files.root_of(self._config.data_dir, uid)
-        await self._csi.unmount_all(pod_dir)
-        await in_thread(files.remove, pod_dir)
-        self.metrics.forget(uid)
+        await self._tear_down(uid, files.remove)
         self._fs_group_applied.discard(uid)
         self._mounted_pods.discard(uid)
         self._last_written.pop(uid, None)
         self._pinned_images.pop(uid, None)
+
+    async def _tear_down(self, uid: str, remove_files: Callable[[Path], None]) -> None:
+        pod_dir = files.root_of(self._config.data_dir, uid)
+        await self.expander.forget(uid)
+        await self._csi.unmount_all(pod_dir)
+        await in_thread(remove_files, pod_dir)
+        self.metrics.forget(uid)
+        for waiter in self._exclusive.forget(uid):
+            self.on_change(waiter)
 
     def _resolve_contents(
         self, pod: Pod, references: References, ip: str, *, is_mounted: bool
@@ -356,16 +381,22 @@ class PodVolumes:
             if self.driver(volume.driver) is None:
                 # The pod is tried again as soon as the driver registers.
                 self._uids_awaiting_driver.setdefault(volume.driver, set()).add(pod.metadata.uid)
-            path = await self._csi.mount(pod, volume, pod_dir, again=again)
-            if await self._csi.grow(pod, volume, pod_dir):
-                prefix = f'MountVolume.NodeExpandVolume succeeded for volume "{volume.volume}"'
-                text = f"{prefix} {self._config.node_name}"
-                self._recorder.event(pod, "Normal", "FileSystemResizeSuccessful", text)
-            return path
+            return await self._csi.mount(pod, volume, pod_dir, again=again)
         except NotMounted:
             raise
         except (ConfigError, OSError) as error:
             raise setup_error(label(volume), error) from error
+
+    async def _expand(self, mount: Expandable, size: str) -> None:
+        """Grow a mounted volume. Raises ExpansionError. Kubernetes: a plugin's `NodeExpand`."""
+        pod_dir = self._pod_dir(mount.pod)
+        if isinstance(mount.content, Csi):
+            await self._csi.expand(mount.content, pod_dir, size)
+            return
+        volume = await in_thread(self._node_paths.locate, mount.content)
+        assert isinstance(volume, Local)
+        if await in_thread(_is_disk, volume):  # a directory or a raw device needs nothing
+            await disks.expand(volume.path, pod_dir / volume.name)
 
     def _on_driver_registered(self, name: str) -> None:
         for uid in sorted(self._uids_awaiting_driver.pop(name, ())):
@@ -373,6 +404,12 @@ class PodVolumes:
 
     def _pod_dir(self, pod: Pod) -> Path:
         return files.root_of(self._config.data_dir, pod.metadata.uid)
+
+
+def _has_run(pod: Pod) -> bool:
+    """Return whether any container of a pod has been created, so that its volumes were mounted."""
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    return any(status.container_id or status.restart_count for status in statuses)
 
 
 def _is_disk(volume: Local) -> bool:

@@ -4,6 +4,7 @@ Source: Kubernetes pkg/controller/volume/attachdetach, pkg/volume/csi/csi_attach
 """
 
 import hashlib
+import re
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
@@ -18,13 +19,16 @@ from ..pods import is_terminal
 UNMOUNT_MAX = timedelta(minutes=6)
 """How long a node that is not ready may keep a volume. Source: maxWaitForUnmountDuration."""
 _MULTI_NODE_MODES = frozenset({"ReadOnlyMany", "ReadWriteMany"})
+_OWN_NAME = re.compile(r"csi-[0-9a-f]{64}")
+"""The names that `name_of` returns. VolumeAttachments with other names belong to users."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
     """The inputs of one reconcile."""
 
-    volume: PersistentVolume
+    volume: PersistentVolume | None
+    """None if the PV is gone, or is not a CSI volume."""
     now: datetime
     pods: tuple[Pod, ...] = ()
     """The pods that name the PV's PVC."""
@@ -38,31 +42,30 @@ class Observed:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Attach a CSI PV to the nodes that need it, and detach it from others once they unmount it.
 
+    A PV can be deleted before its node reports the unmount, so detaching does not need the PV.
+
     Kubernetes: `reconciler.reconcile`.
     """
-    csi = observed.volume.spec.csi
-    assert csi is not None
+    volume = observed.volume
+    csi = volume.spec.csi if volume else None
     pod_by_node = _nodes_needing_volume(observed)
-    attachments_by_name = {}  # only those with the name that this controller would give them
+    nodes = {node.metadata.name: node for node in observed.nodes}
+    attachments_by_name = {}  # without those of an earlier PV that had the same name
     for attachment in observed.attachments:
         name = attachment.metadata.name
-        if name == name_of(csi.volume_handle, csi.driver, attachment.spec.node_name):
-            attachments_by_name[name] = attachment
-    volume_id = f"kubernetes.io/csi/{csi.driver}^{csi.volume_handle}"
-    nodes_with_mount = {
-        node.metadata.name: node
-        for node in observed.nodes
-        if volume_id in node.status.volumes_in_use
-    }
-    for attachment in attachments_by_name.values():
         node_name = attachment.spec.node_name
-        if node_name not in pod_by_node and attachment.metadata.deletion_timestamp is None:
-            yield from _detach(attachment, nodes_with_mount.get(node_name), observed.now)
-    yield from _attach(observed, pod_by_node, attachments_by_name)
+        if csi is not None and name == name_of(csi.volume_handle, csi.driver, node_name):
+            attachments_by_name[name] = attachment
+        is_needed = name in attachments_by_name and node_name in pod_by_node
+        is_deleted = attachment.metadata.deletion_timestamp is not None
+        if _OWN_NAME.fullmatch(name) and not (is_needed or is_deleted):
+            yield from _detach(attachment, nodes.get(node_name), observed.now)
+    if volume is not None:
+        yield from _attach(volume, pod_by_node, attachments_by_name)
 
 
 def _attach(
-    observed: Observed,
+    volume: PersistentVolume,
     pod_by_node: dict[str, Pod],
     attachments_by_name: dict[str, VolumeAttachment],
 ) -> Iterator[Action]:
@@ -70,15 +73,15 @@ def _attach(
 
     Kubernetes: `attachDesiredVolumes`, `reportMultiAttachError`.
     """
-    csi = observed.volume.spec.csi
+    csi = volume.spec.csi
     assert csi is not None
-    pv_name = observed.volume.metadata.name
+    pv_name = volume.metadata.name
     is_attached = bool(attachments_by_name)
     for node_name, pod in sorted(pod_by_node.items()):
         attachment_name = name_of(csi.volume_handle, csi.driver, node_name)
         if attachment_name in attachments_by_name:
             continue
-        if is_attached and not _MULTI_NODE_MODES.intersection(observed.volume.spec.access_modes):
+        if is_attached and not _MULTI_NODE_MODES.intersection(volume.spec.access_modes):
             text = (
                 f'Multi-Attach error for volume "{pv_name}" Volume is already exclusively attached'
                 " to one node and can't be attached to another"
@@ -104,7 +107,8 @@ def _nodes_needing_volume(observed: Observed) -> dict[str, Pod]:
     is_attach_required = (
         observed.driver is None or observed.driver.spec.attach_required is not False
     )
-    if not is_attach_required or observed.volume.status.phase != "Bound":
+    is_bound = observed.volume is not None and observed.volume.status.phase == "Bound"
+    if not (is_attach_required and is_bound):
         return {}
     return {
         pod.spec.node_name: pod
@@ -113,21 +117,29 @@ def _nodes_needing_volume(observed: Observed) -> dict[str, Pod]:
     }
 
 
-def _detach(
-    attachment: VolumeAttachment, node_with_mount: Node | None, now: datetime
-) -> Iterator[Action]:
-    """Delete a VolumeAttachment once its node has unmounted the volume.
+def _detach(attachment: VolumeAttachment, node: Node | None, now: datetime) -> Iterator[Action]:
+    """Delete a VolumeAttachment once its node has unmounted the volume, or is gone.
 
-    `node_with_mount` is the node if it still has the volume mounted, and otherwise None. The detach
-    is forced if that node has the out-of-service taint, or has not been ready for UNMOUNT_MAX.
+    The detach is forced if the node has the out-of-service taint, or has not been ready for
+    UNMOUNT_MAX.
     """
-    if node_with_mount is None or is_out_of_service(node_with_mount):
+    if node is None or not _is_mounted(attachment, node) or is_out_of_service(node):
         yield Delete(attachment)
         return
-    for condition in node_with_mount.status.conditions:
+    for condition in node.status.conditions:
         if condition.type == "Ready" and condition.status != "True":
             forced_at = (condition.last_transition_time or now) + UNMOUNT_MAX
             yield RecheckAt(forced_at) if now < forced_at else Delete(attachment)
+
+
+def _is_mounted(attachment: VolumeAttachment, node: Node) -> bool:
+    """Return whether a node reports the volume of a VolumeAttachment as in use."""
+    driver = attachment.spec.attacher
+    prefix = f"kubernetes.io/csi/{driver}^"
+    return any(
+        name_of(volume.removeprefix(prefix), driver, node.metadata.name) == attachment.metadata.name
+        for volume in node.status.volumes_in_use
+    )
 
 
 def name_of(handle: str, driver: str, node: str) -> str:

@@ -44,7 +44,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     size = pvc.spec.resources.requests["storage"]
     if volumes.capacity(volume) < volumes.requested(pvc):
         yield Patch(volume, {"spec": {"capacity": {"storage": size}}})
-    status = {"capacity": {"storage": size}}
+    status = {"capacity": {"storage": size}, "allocatedResources": {"storage": size}}
     yield Patch(pvc, {"status": status}, subresource="status")
     key = f"{pvc.metadata.namespace}/{pvc.metadata.name}"
     text = f"ExpandVolume succeeded for volume {key}"

@@ -1,6 +1,7 @@
 """Connects the attach/detach controller to its informer caches.
 
 The work queue holds the keys of CSI PersistentVolumes: ("", name), since they have no namespace.
+A PV may be gone, if a VolumeAttachment still names it.
 For each key, `observe` gathers the related objects, and `attachment.reconcile` decides what to do.
 """
 
@@ -31,27 +32,32 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
     attachments.add_index("node", lambda attached_volume: (attached_volume.spec.node_name,))
 
     async def observe(key: Key) -> attachment.Observed | None:
+        _, name = key
         volume = volumes.get(*key)
-        if volume is None or volume.spec.csi is None:
+        csi = volume.spec.csi if volume else None
+        attached = tuple(attachments.by_index("volume", name)) if name else ()
+        if csi is None and not attached:
             return None
-        attached = tuple(attachments.by_index("volume", volume.metadata.name))
+        claims = _claim_keys(volume) if volume else ()
         nodes = (caches.nodes.get("", entry.spec.node_name) for entry in attached)
         return attachment.Observed(
-            volume=volume,
+            volume=volume if csi else None,
             now=context.clock.now(),
-            pods=tuple(
-                pod for claim in _claim_keys(volume) for pod in caches.pods.by_index("claim", claim)
-            ),
+            pods=tuple(pod for claim in claims for pod in caches.pods.by_index("claim", claim)),
             attachments=attached,
-            driver=drivers.get("", volume.spec.csi.driver),
+            driver=drivers.get("", csi.driver) if csi else None,
             nodes=tuple(node for node in nodes if node is not None),
         )
+
+    def keys() -> list[Key]:
+        csi_keys = [key_of(volume) for volume in volumes.list() if volume.spec.csi is not None]
+        return [*csi_keys, *map(_volume_key, attachments.list())]
 
     controller = context.controller(
         "persistentvolume-attach-detach",
         observe=observe,
         reconcile=attachment.reconcile,
-        keys=lambda: [key_of(volume) for volume in volumes.list() if volume.spec.csi is not None],
+        keys=keys,
         needs=(volumes, attachments, drivers, caches.pods, caches.nodes),
         component="attachdetach-controller",
     )
@@ -63,7 +69,7 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
                 controller.queue.add(key_of(volume))
 
     def attachment_changed(attached_volume: VolumeAttachment) -> None:
-        controller.queue.add(("", attached_volume.spec.source.persistent_volume_name or ""))
+        controller.queue.add(_volume_key(attached_volume))
 
     def node_changed(node: Node) -> None:
         for attached_volume in attachments.by_index("node", node.metadata.name):
@@ -75,6 +81,10 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
     drivers.add_handler(on_change(lambda driver: enqueue("driver", driver.metadata.name)))
     caches.pods.add_handler(on_change(lambda pod: enqueue("csi claim", *consumers.claim_keys(pod))))
     return controller
+
+
+def _volume_key(attached_volume: VolumeAttachment) -> Key:
+    return "", attached_volume.spec.source.persistent_volume_name or ""
 
 
 def _claim_keys(volume: PersistentVolume) -> tuple[str, ...]:

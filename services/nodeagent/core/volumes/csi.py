@@ -10,7 +10,6 @@ from collections.abc import Iterable
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.storage_v1 import CSIDriver, CSINodeDriver, VolumeError, VolumeNodeResources
-from pybernetes.machinery.resource import Json
 
 from .kinds import Csi
 
@@ -98,17 +97,3 @@ def csi_node_driver(name: str, node_id: str, topology: Iterable[str], count: int
         topology_keys=tuple(sorted(topology)),
         allocatable=VolumeNodeResources(count=count) if count > 0 else None,
     )
-
-
-def expanded_status(size: str) -> Json:
-    """Return the strategic merge patch for a PVC's status after node expansion."""
-    deletions = [
-        {"$patch": "delete", "type": condition}
-        for condition in ("FileSystemResizePending", "Resizing")
-    ]
-    status = {
-        "capacity": {"storage": size},
-        "allocatedResourceStatuses": None,
-        "conditions": deletions,
-    }
-    return {"status": status}

@@ -70,6 +70,8 @@ class Local:
     """The file system type, if the path is a block device to mount."""
     options: tuple[str, ...] = ()
     """The mount options, if the path is a block device to mount."""
+    is_exclusive: bool = False
+    """Whether the PV is ReadWriteOncePod."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,10 +119,8 @@ class Csi:
     """Namespace and name of the Secret for staging; likewise for publishing and expanding."""
     publish_secret: tuple[str, str] | None = None
     expand_secret: tuple[str, str] | None = None
-    claim: str = ""
-    """The PVC's name, if any."""
-    grown_to: str = ""
-    """The new size, while node expansion is pending."""
+    is_exclusive: bool = False
+    """Whether the PV is ReadWriteOncePod."""
 
     @property
     def is_inline(self) -> bool:

@@ -8,7 +8,6 @@ Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_popu
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 
 from pybernetes.api.core_v1 import (
     Container,
@@ -62,22 +61,7 @@ def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Loca
     if reason := next(_volume_mode_errors(pod, volume, pv), ""):
         raise unmounted_error(volume, reason)
     source = volume.persistent_volume_claim
-    resolved = _resolve_pv(pod, volume, pv, read_only=source is not None and source.read_only)
-    if isinstance(resolved, Csi):
-        return replace(resolved, claim=pvc_name, grown_to=_pending_size(pvc, pv))
-    return resolved
-
-
-def _pending_size(pvc: PersistentVolumeClaim, pv: PersistentVolume) -> str:
-    """Return the PV's new size if a file system resize is pending, otherwise ""."""
-    progress = pvc.status.allocated_resource_statuses.get("storage", "")
-    if progress == "NodeResizeInfeasible":
-        return ""
-    is_pending = progress.startswith("NodeResize")
-    has_condition = any(
-        condition.type == "FileSystemResizePending" for condition in pvc.status.conditions
-    )
-    return pv.spec.capacity.get("storage", "") if is_pending or has_condition else ""
+    return _resolve_pv(pod, volume, pv, read_only=source is not None and source.read_only)
 
 
 def _pvc_error(pod: Pod, volume: Volume, pvc: PersistentVolumeClaim) -> str:
@@ -149,6 +133,7 @@ def _resolve_pv(
             volume=pv_name,
             type=spec.local.fs_type or "",
             options=spec.mount_options,
+            is_exclusive=_is_exclusive(pv),
         )
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
@@ -188,7 +173,16 @@ def _resolve_csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Cs
         stage_secret=(stage.namespace, stage.name) if stage else None,
         publish_secret=(publish.namespace, publish.name) if publish else None,
         expand_secret=(expand.namespace, expand.name) if expand else None,
+        is_exclusive=_is_exclusive(pv),
     )
+
+
+def _is_exclusive(pv: PersistentVolume) -> bool:
+    """Return whether only one pod may mount a PV.
+
+    Like the kubelet, we ask only for CSI and local PVs: pods share no mount of the other types.
+    """
+    return tuple(pv.spec.access_modes) == ("ReadWriteOncePod",)
 
 
 def setup_error(volume_name: str, reason: object) -> NotMounted:

@@ -11,10 +11,17 @@ from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 
 from ...boundaries import format_rpc_error
 from ...core.pods.environment import ConfigError
+from ...core.volumes.expansion import Cause, ExpansionError
 
 CALL_TIMEOUT_S = 120.0
 """The timeout of a CSI call, as in Kubernetes."""
 T = TypeVar("T")
+_EXPANSION_CAUSES = {
+    grpc.StatusCode.FAILED_PRECONDITION: Cause.IN_USE,
+    grpc.StatusCode.INVALID_ARGUMENT: Cause.INFEASIBLE,
+    grpc.StatusCode.OUT_OF_RANGE: Cause.INFEASIBLE,
+    grpc.StatusCode.NOT_FOUND: Cause.INFEASIBLE,
+}
 
 
 class Driver:
@@ -63,13 +70,15 @@ class Driver:
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume_id, target_path=path)
         await _call(self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S))
 
-    async def expand(self, request: pb.NodeExpandVolumeRequest) -> bool:
-        """Call NodeExpandVolume; return False if the driver cannot expand a volume in use."""
-        call = self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S)
-        if await call.code() is grpc.StatusCode.FAILED_PRECONDITION:
-            return False
-        await _call(call)
-        return True
+    async def expand(self, request: pb.NodeExpandVolumeRequest) -> None:
+        """Call NodeExpandVolume. Raises ExpansionError. Kubernetes: `nodeExpandWithClient`."""
+        try:
+            await self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S)
+        except grpc.aio.AioRpcError as error:
+            cause = _EXPANSION_CAUSES.get(error.code(), Cause.OTHER)
+            separator = " " if cause is Cause.INFEASIBLE else " : "
+            text = f"Expander.NodeExpand failed to expand the volume{separator}"
+            raise ExpansionError(f"{text}{format_rpc_error(error)}", cause) from error
 
 
 async def _call(call: Awaitable[T]) -> T:

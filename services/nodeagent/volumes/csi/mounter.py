@@ -25,14 +25,14 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Secret
+from pybernetes.api.core_v1 import Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
-from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.client.objects import ObjectsClient
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux import mounting
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery import quantity
-from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.rpc.csi import v1_pb2 as pb
 from pybernetes.uninterrupted import in_thread
 
@@ -40,6 +40,7 @@ from ...config import Config
 from ...core.pods.environment import ConfigError, TokenKey
 from ...core.pods.identity import fs_group, fs_group_policy
 from ...core.volumes import csi, kubelet_dir
+from ...core.volumes.expansion import Cause, ExpansionError
 from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
 from ...runtime.protocol import Rejected
@@ -85,6 +86,8 @@ class CsiMounter:
         self._config = config
         self._registry = registry
         self._locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
+        self._expanding: set[tuple[str, str]] = set()
+        """The driver and handle of each volume whose NodeExpandVolume call is under way."""
 
     async def mount(self, pod: Pod, volume: Csi, pod_dir: Path, *, again: bool = False) -> Path:
         """Mount a volume if necessary and return its path. Raises ConfigError, ApiError, OSError.
@@ -93,7 +96,8 @@ class CsiMounter:
         """
         target = pod_dir / volume.name
         was_mounted = await in_thread(_is_fully_mounted, target)
-        if was_mounted and not again:
+        # A republish would wait for an expansion, and hold up the restarts of the pod's containers.
+        if was_mounted and (not again or (volume.driver, volume.handle) in self._expanding):
             return target
         driver_object = await self._get_or_none(CSIDriver, volume.driver)
         if again and not (driver_object is not None and driver_object.spec.requires_republish):
@@ -138,38 +142,34 @@ class CsiMounter:
         _write_record(target, make_record(is_complete=True))
         return target
 
-    async def grow(self, pod: Pod, volume: Csi, pod_dir: Path) -> bool:
-        """Expand a volume on the node if a resize is pending; return whether it was expanded.
-
-        Raises ConfigError or ApiError.
-        """
-        if not volume.grown_to or volume.read_only:  # `grown_to` is the pending size, if any
-            return False
-        driver = self._require_driver(volume.driver)
-        features = await driver.features()
-        if Feature.EXPAND_VOLUME not in features:
-            return False
+    async def expand(self, volume: Csi, pod_dir: Path, size: str) -> None:
+        """Have the driver grow a volume that a pod has mounted. Raises ExpansionError."""
+        driver = self._registry.find(volume.driver)
+        if driver is None:
+            raise ExpansionError(_not_registered(volume.driver), Cause.TRANSIENT)
+        try:
+            features = await driver.features()
+            if Feature.EXPAND_VOLUME not in features:
+                text = f"NodeExpand is not supported by the CSI driver {volume.driver}"
+                raise ExpansionError(text, Cause.UNSUPPORTED)
+            secrets = await self._read_secret(volume.expand_secret)
+        except (ConfigError, ApiError) as error:
+            raise ExpansionError(f"Expander.NodeExpand failed: {error}") from error
         staging = self._path_seen_by(driver, self._staging_path(driver, volume.handle))
-        size = pb.CapacityRange(required_bytes=int(quantity.parse(volume.grown_to)))
         expand_request = pb.NodeExpandVolumeRequest(
             volume_id=volume.handle,
             volume_path=self._path_seen_by(driver, pod_dir / volume.name),
-            capacity_range=size,
+            capacity_range=pb.CapacityRange(required_bytes=int(quantity.parse(size))),
             staging_target_path=staging if Feature.STAGE_UNSTAGE_VOLUME in features else "",
-            volume_capability=capability(volume, features, fs_group(pod)),
-            secrets=await self._read_secret(volume.expand_secret),
+            volume_capability=capability(volume, features, group=None),
+            secrets=secrets,
         )
-        if not await driver.expand(expand_request):
-            return False
-        await self._client.patch(
-            PersistentVolumeClaim,
-            volume.claim,
-            csi.expanded_status(volume.grown_to),
-            pod.metadata.namespace,
-            patch_type=PatchType.STRATEGIC,
-            subresource="status",
-        )
-        return True
+        async with self._volume_lock(volume.driver, volume.handle):
+            self._expanding.add((volume.driver, volume.handle))
+            try:
+                await driver.expand(expand_request)
+            finally:
+                self._expanding.remove((volume.driver, volume.handle))
 
     async def _stage(
         self, driver: Driver, volume: Csi, publish_request: pb.NodePublishVolumeRequest
@@ -224,7 +224,7 @@ class CsiMounter:
     def _require_driver(self, name: str) -> Driver:
         driver = self._registry.find(name)
         if driver is None:
-            message = f"driver name {name} not found in the list of registered CSI drivers"
+            message = _not_registered(name)
             raise ConfigError(f"kubernetes.io/csi: failed to get CSI client: {message}")
         return driver
 
@@ -311,6 +311,10 @@ def in_use(data_dir: Path) -> list[str]:
         if record.is_attached
     }
     return sorted(volume_names)
+
+
+def _not_registered(driver_name: str) -> str:
+    return f"driver name {driver_name} not found in the list of registered CSI drivers"
 
 
 def _is_fully_mounted(target: Path) -> bool:

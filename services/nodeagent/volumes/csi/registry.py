@@ -135,6 +135,8 @@ class Registry:
                 labels |= info.accessible_topology.segments
             patch = {"metadata": {"labels": labels, "annotations": {NODE_IDS: node_ids_json}}}
             await self._client.patch(Node, name, patch)
+        elif NODE_IDS in node.metadata.annotations:  # as in the kubelet, the labels stay
+            await self._client.patch(Node, name, {"metadata": {"annotations": {NODE_IDS: None}}})
         entries = tuple(
             csi_node_driver(
                 driver.name,

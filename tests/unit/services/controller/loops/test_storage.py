@@ -16,6 +16,7 @@ from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 from pybernetes.services.controller.core.actions import tree_of
 from pybernetes.services.controller.core.nodes.pod_gc import OUT_OF_SERVICE
+from pybernetes.services.controller.core.storage.attachment import name_of
 from tests.support.simulated_cluster.manifests import claim, pod, ready, volume
 
 BINDER = "persistentvolume-binder"
@@ -184,6 +185,29 @@ def test_a_mounted_volume_is_detached_only_from_a_lost_node(attacher, change, af
     assert attached(attacher) == ["a"] * bool(after_s)
     attacher.wait(after_s)
     assert attached(attacher) == []
+
+
+@pytest.mark.parametrize("successor", [None, {}, {"csi": CSI | {"volumeHandle": "2"}}])
+def test_a_volume_is_detached_after_its_unmount_even_if_its_pv_is_gone(attacher, successor):
+    attacher.put(Node, "a", status=ready(volumesInUse=["kubernetes.io/csi/disks^1"]))
+    attacher.put(Pod, "web", **pod(claim="data"))
+    attacher.wait()
+    attacher.delete(Pod, "web", **FORCE)
+    attacher.delete(Pv, "disk")
+    assert attacher.names(Pv) == ["other"]
+    if successor is not None:
+        attacher.put(Pv, "disk", **volume(**successor))
+    assert attached(attacher) == ["a"]
+    attacher.edit(Node, "a", status={"volumesInUse": None})
+    assert attached(attacher) == []
+
+
+def test_an_attachment_left_without_its_pv_is_deleted_unless_a_user_made_it(attacher):
+    spec = {"attacher": "disks", "nodeName": "a", "source": {"persistentVolumeName": "gone"}}
+    attacher.put(VolumeAttachment, name_of("9", "disks", "a"), spec=spec)
+    attacher.put(VolumeAttachment, "mine", spec=spec)
+    attacher.wait()
+    assert attacher.names(VolumeAttachment) == ["mine"]
 
 
 @pytest.mark.parametrize("delay_s", [0, 0.5])

@@ -117,7 +117,8 @@ def test_local_pv_expands_at_once_and_others_wait_for_their_driver() -> None:
     pv_patch, status, event = expansion.reconcile(expansion.Observed(pvc, pv))
     assert pv_patch == Patch(pv, {"spec": {"capacity": {"storage": "3Gi"}}})
     assert isinstance(status, Patch)
-    assert status.tree == {"status": {"capacity": {"storage": "3Gi"}}}
+    size = {"storage": "3Gi"}
+    assert status.tree == {"status": {"capacity": size, "allocatedResources": size}}
     assert isinstance(event, RecordEvent)
     (external_event,) = expansion.reconcile(
         expansion.Observed(pvc, volume(provisioner="disk.example.com"))

@@ -107,7 +107,7 @@ def test_pvc_resolves_to_a_local_nfs_or_csi_volume() -> None:
         driver="disk.example.com",
         handle="1",
         volume="pv",
-        claim="data",
+        is_exclusive=True,
         access_mode="ReadWriteOncePod",
         read_only=True,
         stage_secret=("kube-system", "key"),

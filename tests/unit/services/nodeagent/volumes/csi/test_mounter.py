@@ -1,121 +1,33 @@
 """CSI driver registration and volume mounting."""
 
-import asyncio
 import itertools
 import os
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import grpc
-import msgspec
 import pytest
 
-from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret
-from pybernetes.api.storage_v1 import CSIDriver, CSINode, CSINodeDriver, VolumeAttachment
-from pybernetes.client.events import EventRecorder
-from pybernetes.client.informer import Informers
-from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
-from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc.channel import dial
-from pybernetes.services.nodeagent.config import Config
+from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.api.storage_v1 import CSIDriver, CSINode, VolumeAttachment
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
-from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
-from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from pybernetes.services.nodeagent.runtime.protocol import Rejected
 from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
-from pybernetes.services.nodeagent.volumes.csi.registry import TYPE
-from pybernetes.services.nodeagent.volumes.pods import PodVolumes
+from pybernetes.services.nodeagent.volumes.csi.registry import NODE_IDS
 from pybernetes.testing import csi_driver
-from pybernetes.testing.csi_driver import Feature, FolderDriver
-from tests.support import builders
-from tests.support.objects import FakeObjects
+from pybernetes.testing.csi_driver import FolderDriver
+from tests.support.csi_bench import CLAIM, NAME, Bench, bound_pvc, pod, running_bench
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("root")
-NAME = "folders.example.com"
 ATTACHMENT = "csi-5f555ef4fb6636bddd4a9635ffcf105dc9675d477504ab44cf6d3c4da8d8de54"
-
-
-class _End(Exception):
-    pass
-
-
-class Bench:
-    """A node's volume manager and a CSI driver."""
-
-    def __init__(self, fake: FakeObjects, channel: Any, directory: Path) -> None:
-        self.fake = fake
-        self.config = Config(node_name="n", data_dir=directory / "n")
-        self.disks = directory / "disks"
-        self.disks.mkdir()
-        client = ObjectsClient(channel, field_manager="test", timeout_s=5)
-        self.client = client
-        clock = SystemClock()
-        recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
-        runtime = FakeRuntime(self.config, clock)
-        self.volumes = PodVolumes(self.config, client, runtime, recorder)
-        self.woken: asyncio.Queue[str] = asyncio.Queue()
-        self.volumes.on_change = self.woken.put_nowait
-        self.driver = FolderDriver(
-            NAME, self.disks, [Feature.STAGE_UNSTAGE_VOLUME, Feature.EXPAND_VOLUME]
-        )
-        self.socket = registry_dir(self.config) / "d.sock"
-
-    def drivers(self) -> Sequence[CSINodeDriver]:
-        """Return the drivers in the CSINode."""
-        csi_nodes = self.fake.list(CSINode)
-        return csi_nodes[0].spec.drivers if csi_nodes else ()
-
-    async def bind(self, pod: Pod, references: References) -> Path:
-        ready = await self.volumes.set_up(pod, references, "")
-        bound = await self.volumes.bind(pod, pod.spec.containers[0], {}, ready)
-        return Path(bound.mounts[0].source)
 
 
 @pytest.fixture
 async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
-    async with FakeObjects() as fake:
-        fake.put(Node, {"metadata": {"name": "n", "uid": "1"}})
-        channel = dial(fake.target, None)
-        bench = Bench(fake, channel, tmp_path)
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                plugins = Plugins(bench.config, {TYPE: bench.volumes.drivers})
-                tasks.create_task(plugins.run())
-                informers = Informers(bench.client, tasks)
-                informers.start()
-                tasks.create_task(bench.volumes.drivers.run(informers))
-                await eventually(bench.socket.parent.is_dir)
-                yield bench
-                raise _End
-        except* _End:
-            await channel.close()
-
-
-def pod(name: str, source: dict[str, Any], **spec: Any) -> Pod:
-    container = {"name": "main", "volumeMounts": [{"name": "v", "mountPath": "/data"}]}
-    return builders.pod(
-        name, node="n", containers=[container], volumes=[{"name": "v", **source}], **spec
-    )
-
-
-def bound_pvc(**overrides: Any) -> References:
-    """Return a PVC that is bound to a PV of the driver."""
-    meta = {"name": "data", "namespace": "default", "uid": "c"}
-    pvc = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
-    source = {"driver": NAME, "volumeHandle": "disk", **overrides}
-    ref = {"namespace": "default", "name": "data", "uid": "c"}
-    spec = {"csi": source, "claimRef": ref, "accessModes": ["ReadWriteOncePod"]}
-    volume = {"metadata": {"name": "pv"}, "spec": spec}
-    return References(
-        claims={"data": msgspec.convert(pvc, PersistentVolumeClaim)},
-        persistent_volumes={"pv": msgspec.convert(volume, PersistentVolume)},
-    )
-
-
-CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
+    async with running_bench(tmp_path) as bench:
+        yield bench
 
 
 async def test_driver_is_registered_while_its_socket_exists(bench: Bench) -> None:
@@ -126,7 +38,9 @@ async def test_driver_is_registered_while_its_socket_exists(bench: Bench) -> Non
         [entry] = bench.drivers()
         assert (entry.name, entry.node_id, entry.topology_keys) == (NAME, "here", (f"{NAME}/node",))
         assert bench.fake.get(Node, "n").metadata.labels == {f"{NAME}/node": "here"}
+        assert bench.fake.get(Node, "n").metadata.annotations == {NODE_IDS: f'{{"{NAME}": "here"}}'}
     await eventually(lambda: not bench.drivers())
+    assert bench.fake.get(Node, "n").metadata.annotations == {}
     with pytest.raises(NotMounted, match=f"driver name {NAME} not found in the list of registered"):
         await bench.bind(pod("a", CLAIM), bound_pvc())
     async with csi_driver.running(bench.driver, bench.socket):
@@ -252,54 +166,6 @@ async def test_mount_that_timed_out_is_finished_before_the_pod_starts(bench: Ben
         group = (await bench.bind(subject, bound_pvc())).stat().st_gid
         await bench.volumes.remove("a")
     assert group == 2000
-
-
-def grown(bench: Bench, **more_status: Any) -> References:
-    """Return a PVC of 1Gi whose PV has been expanded to 2Gi."""
-    bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": {"attachRequired": False}})
-    (bench.disks / "disk").mkdir()
-    before = bound_pvc()
-    [pvc] = before.claims.values()
-    [volume] = before.persistent_volumes.values()
-    assert pvc is not None
-    assert volume is not None
-    condition = {"type": "FileSystemResizePending", "status": "True"}
-    status = {"phase": "Bound", "capacity": {"storage": "1Gi"}, "conditions": [condition]}
-    tree = msgspec.to_builtins(pvc) | {"status": status | more_status}
-    bench.fake.put(PersistentVolumeClaim, tree)
-    spec = msgspec.structs.replace(volume.spec, capacity={"storage": "2Gi"})
-    return References(
-        claims={"data": bench.fake.get(PersistentVolumeClaim, "data", "default")},
-        persistent_volumes={"pv": msgspec.structs.replace(volume, spec=spec)},
-    )
-
-
-@pytest.mark.parametrize("obstacle", ["read-only", "infeasible", "in use"])
-async def test_volume_that_cannot_be_expanded_is_mounted(bench: Bench, obstacle: str) -> None:
-    progress = "NodeResizeInfeasible" if obstacle == "infeasible" else "NodeResizePending"
-    references = grown(bench, allocatedResourceStatuses={"storage": progress})
-    source = {"claimName": "data", "readOnly": obstacle == "read-only"}
-    if obstacle == "in use":
-        failing_once(bench.driver, "NodeExpandVolume", grpc.StatusCode.FAILED_PRECONDITION)
-    async with csi_driver.running(bench.driver, bench.socket):
-        await eventually(lambda: bench.driver.registered)
-        await bench.bind(pod("a", {"persistentVolumeClaim": source}), references)
-        await bench.volumes.remove("a")
-    status = bench.fake.get(PersistentVolumeClaim, "data", "default").status
-    assert status.capacity == {"storage": "1Gi"}
-
-
-async def test_mounted_volume_is_expanded_online(bench: Bench) -> None:
-    after = grown(bench)
-    async with csi_driver.running(bench.driver, bench.socket):
-        await eventually(lambda: bench.driver.registered)
-        await bench.bind(pod("a", CLAIM), bound_pvc())
-        assert bench.driver.sizes == {}
-        await bench.volumes.refresh(pod("a", CLAIM), after, "")
-        assert bench.driver.sizes == {"disk": 2 << 30}
-        pvc_status = bench.fake.get(PersistentVolumeClaim, "data", "default").status
-        assert (pvc_status.capacity, pvc_status.conditions) == ({"storage": "2Gi"}, ())
-        await bench.volumes.remove("a")
 
 
 async def test_csi_node_of_an_earlier_node_gets_the_new_owner(bench: Bench) -> None:
