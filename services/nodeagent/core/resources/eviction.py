@@ -38,15 +38,9 @@ RESOURCES: Final[Mapping[str, str]] = {
     signals.PIDS: PIDS,
     signals.NODE_INODES: INODES,
     signals.IMAGE_INODES: INODES,
-    signals.CONTAINER_INODES: INODES,
 }
 """The resource of each eviction signal; other signals refer to ephemeral storage."""
-_IMAGE_FS_SIGNALS: Final = (
-    signals.IMAGE_DISK,
-    signals.IMAGE_INODES,
-    signals.CONTAINER_DISK,
-    signals.CONTAINER_INODES,
-)
+_IMAGE_FS_SIGNALS: Final = (signals.IMAGE_DISK, signals.IMAGE_INODES)
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,10 +70,8 @@ def observe(node: NodeStats) -> Mapping[str, Availability]:
         free = node.rlimit.maxpid - (node.rlimit.curproc or 0)
         availability[signals.PIDS] = Availability(free, node.rlimit.maxpid)
     images = node.runtime.image_fs if node.runtime else None
-    layers = node.runtime.container_fs if node.runtime else None
     availability |= _disk_availability(node.fs, signals.NODE_DISK, signals.NODE_INODES)
     availability |= _disk_availability(images, signals.IMAGE_DISK, signals.IMAGE_INODES)
-    availability |= _disk_availability(layers, signals.CONTAINER_DISK, signals.CONTAINER_INODES)
     return availability
 
 

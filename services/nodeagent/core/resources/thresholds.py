@@ -84,7 +84,7 @@ def thresholds(
     The arguments are evictionHard, evictionSoft, evictionSoftGracePeriod and
     evictionMinimumReclaim. Each maps signals to texts, as in `{"memory.available": "100Mi"}`.
 
-    Kubernetes: `ParseThresholdConfig`.
+    Kubernetes: `ParseThresholdConfig`, `UpdateContainerFsThresholds`.
     """
     grace_periods = dict(_parse_grace_periods(graces))
     minimum_reclaims = {
@@ -110,7 +110,9 @@ def thresholds(
         for threshold in parsed
         if threshold.signal == MEMORY and threshold.is_hard
     ]
-    return (*parsed, *allocatable)
+    # The kubelet ignores thresholds for containerfs, which is either nodefs or imagefs.
+    ignored = (CONTAINER_DISK, CONTAINER_INODES)
+    return (*(threshold for threshold in parsed if threshold.signal not in ignored), *allocatable)
 
 
 def _parse_grace_periods(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:

@@ -49,6 +49,11 @@ def test_fields_are_parsed_under_their_kubernetes_names() -> None:
     )
 
 
+def test_thresholds_for_containerfs_are_accepted_but_have_no_effect() -> None:
+    hard = {"containerfs.available": "50%", "containerfs.inodesFree": "50%"}
+    assert settings_of({**HEAD, "evictionHard": hard})[0].thresholds() == ()
+
+
 def test_zero_percent_disables_a_threshold() -> None:
     hard = {"nodefs.available": "0%"}
     assert settings_of({**HEAD, "evictionHard": hard})[0].thresholds() == ()
