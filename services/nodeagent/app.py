@@ -251,7 +251,7 @@ def _build_pod_parts(
     freezer.thaw()  # the previous agent may have died while pods were frozen
     pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
     services = informers.of(Service)
-    local_volumes = LocalVolumes(client, informers, config, freezer)
+    local_volumes = LocalVolumes(client, informers, config, freezer, shared.recorder)
     sources = Sources(informers)
     tokens = Tokens(client, shared.real_clock)
     allocatable = allocatable_of(config, shared.settings)

@@ -37,6 +37,9 @@ class _End(Exception):
 class Bench:
     """A node's volume manager and a CSI driver."""
 
+    tasks: asyncio.TaskGroup
+    """For tasks that run until the test ends."""
+
     def __init__(self, fake: FakeObjects, channel: Any, directory: Path) -> None:
         self.fake = fake
         self.config = Config(node_name="n", data_dir=directory / "n")
@@ -79,6 +82,7 @@ async def running_bench(tmp_path: Path) -> AsyncIterator[Bench]:
         bench = Bench(fake, channel, tmp_path)
         try:
             async with asyncio.TaskGroup() as tasks:
+                bench.tasks = tasks
                 plugins = Plugins(bench.config, {TYPE: bench.volumes.drivers})
                 tasks.create_task(plugins.run())
                 informers = Informers(bench.client, tasks)

@@ -144,6 +144,7 @@ REQUIREMENTS = {
     "nft": Requirement("nftables"),
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
     "mkfs.ext4": Requirement("e2fsprogs"),
+    "mkfs.xfs": Requirement("xfsprogs", required_in_ci=False),
     "newuidmap": Requirement("uidmap"),
     "postgres": Requirement("postgresql", check=lambda: any(POSTGRESQL.glob("*/bin/postgres"))),
     "redis-server": Requirement("redis-server"),

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.api.core_v1 import PersistentVolume
+from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
@@ -43,10 +44,16 @@ class LocalVolumes:
     name = "local-volumes"
 
     def __init__(
-        self, client: ObjectsClient, informers: Informers, config: Config, freezer: Freezer
+        self,
+        client: ObjectsClient,
+        informers: Informers,
+        config: Config,
+        freezer: Freezer,
+        recorder: EventRecorder,
     ) -> None:
         self._freezer = freezer
         self._client = client
+        self._recorder = recorder
         self._node_name = config.node_name
         self._data_dir = config.data_dir
         self._root = provisioned.root_of(config.data_dir)
@@ -141,6 +148,15 @@ class LocalVolumes:
         name = volume.metadata.name
         if self._pv_cache.by_index("source", name):  # it is still being copied
             return
+        try:
+            await self._remove_directory(volume)
+        except OSError as error:  # the finalizer stays, and the removal is retried
+            self._recorder.event(volume, "Warning", "VolumeFailedDelete", str(error))
+            raise
+        await remove_finalizer(self._client, volume)
+
+    async def _remove_directory(self, volume: PersistentVolume) -> None:
+        name = volume.metadata.name
         path = self._root / name
         partial_dir = _partial_path(path)
         should_delete_data = volume.spec.persistent_volume_reclaim_policy == "Delete"
@@ -152,7 +168,6 @@ class LocalVolumes:
             await asyncio.to_thread(container_files.remove, partial_dir)
             log.info("directory removed", volume=name)
         provisioned.forget(self._data_dir, name)
-        await remove_finalizer(self._client, volume)
 
     async def _run_copy(self, source: Path, target: Path) -> None:
         """Copy a directory in a child process, without a timeout. Raises OSError."""

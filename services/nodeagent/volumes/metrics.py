@@ -13,7 +13,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.component.metrics import Timings, labelled, labelled_histogram
+from pybernetes.component.metrics import Timings, counter, labelled, labelled_histogram
 
 from ..core.pods.admission import is_terminal
 from ..core.volumes.contents import used_volumes
@@ -54,6 +54,9 @@ class VolumeMetrics:
         """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
         """The names of the volumes that are set up, by pod UID."""
+        self._images_requested = 0
+        self._images_mounted = 0
+        self._images_failed = 0
 
     def record_resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
         """Record the plugins of a pod's volumes whose contents have been looked up.
@@ -85,6 +88,17 @@ class VolumeMetrics:
         if volume not in mounted:
             mounted.add(volume)
             self._record_mount(plugin, SUCCESS, perf_counter() - started_s)
+
+    @contextmanager
+    def count_image_mount(self) -> Iterator[None]:
+        """Count the enclosed mount of a pulled image. Kubernetes: `incrementImageVolumeMetrics`."""
+        self._images_requested += 1
+        try:
+            yield
+        except OSError:
+            self._images_failed += 1
+            raise
+        self._images_mounted += 1
 
     def record_in_use(self, uid: str) -> None:
         """Record that all resolved volumes of a pod are set up."""
@@ -122,6 +136,12 @@ class VolumeMetrics:
             ("volume_plugin", "operation_name", "status", "migrated"),
             self._mount_timings.items(),
         )
+        for name, help_text, count in (
+            ("requested", "Image volumes that containers asked for.", self._images_requested),
+            ("mounted_succeed", "Mounts of image volumes that worked.", self._images_mounted),
+            ("mounted_errors", "Mounts of image volumes that failed.", self._images_failed),
+        ):
+            yield counter(f"kubelet_image_volume_{name}_total", help_text, count)
 
     def _record_mount(self, plugin: str, status: str, duration_s: float) -> None:
         kind, _, driver = plugin.partition(":")

@@ -34,7 +34,7 @@ from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.contents import contents
 from ..core.volumes.expansion import Expandable, expandable_volumes
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
-from ..core.volumes.mounts import devices, mounts
+from ..core.volumes.mounts import devices, mounts, without_recursion
 from ..core.volumes.pvc import setup_error
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
 from . import disks, files, layers, ownership, paths, provisioned, remote
@@ -171,6 +171,10 @@ class PodVolumes:
         container_mounts = mounts(container, variables, volumes.resolved)
         if self._config.runtime == "fake":
             return ContainerVolumes()
+        # Root makes submounts read-only itself; any other user needs the runtime for that.
+        handlers = self._runtime.handlers
+        if not (is_root() or any(handler.recursive_read_only_mounts for handler in handlers)):
+            container_mounts = [*map(without_recursion, container_mounts)]
         pod_dir = self._pod_dir(pod)
         warnings: list[str] = []
         bound = await in_thread(
@@ -363,7 +367,8 @@ class PodVolumes:
         )
         self._pinned_images.setdefault(uid, set()).add(volume.name)
         try:
-            return await in_thread(layers.mount, layer_dirs, target, self._runtime.owners)
+            with self.metrics.count_image_mount():
+                return await in_thread(layers.mount, layer_dirs, target, self._runtime.owners)
         except OSError as error:
             raise setup_error(volume.name, error) from error
 

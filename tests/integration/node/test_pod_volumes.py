@@ -1,6 +1,7 @@
 """Pod volumes in a full cluster on each runtime, modeled on the Kubernetes conformance tests."""
 
 import json
+import os
 import select
 import subprocess
 import sys
@@ -306,4 +307,53 @@ def test_local_pv_on_a_block_device_is_formatted_once_and_mounted(
     for name, lines in (("formats", ["1"]), ("mounts", ["1", "1"])):
         apply(cluster, pod(name, program, volumes, securityContext={"runAsUser": 7, "fsGroup": 8}))
         assert wait_for_logs(cluster, name).split() == lines
+    wait_unmounted(cluster, f"{empty_disk} ")
+
+
+@pytest.mark.parametrize(
+    "fs_type",
+    [
+        pytest.param("xfs", marks=pytest.mark.needs("mkfs.xfs")),
+        pytest.param("ext2", marks=pytest.mark.needs("mkfs.ext4")),
+    ],
+)
+def test_file_system_of_a_local_pv_grows_or_the_pvc_says_why_not(
+    cluster: LocalCluster, empty_disk: str, tmp_path: Path, fs_type: str
+) -> None:
+    def resize_disk(size_mib: int) -> None:
+        os.truncate(tmp_path / "disk", size_mib << 20)
+        subprocess.run(["losetup", "--set-capacity", empty_disk], check=True)
+
+    def patch(kind: str, tree: dict[str, Any], *options: str) -> None:
+        cluster.kubectl("patch", kind, fs_type, "-p", json.dumps(tree), *options)
+
+    resize_disk(320)  # xfs needs 300 MiB
+    linux = {"key": "kubernetes.io/os", "operator": "Exists"}
+    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+    volume = {
+        "capacity": {"storage": "320Mi"},
+        "local": {"path": empty_disk, "fsType": fs_type},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [linux]}]}},
+    }
+    claim = {"volumeName": fs_type, "resources": {"requests": {"storage": "320Mi"}}}
+    apply(cluster, _storage("PersistentVolume", fs_type, common | volume))
+    apply(cluster, _storage("PersistentVolumeClaim", fs_type, common | claim))
+    volumes = {"disk": {"persistentVolumeClaim": {"claimName": fs_type}}}
+    program = "import time; time.sleep(600)"
+    apply(cluster, pod(fs_type, program, volumes, terminationGracePeriodSeconds=0))
+    wait_for_state(cluster, fs_type, "condition=Ready")
+    resize_disk(640)
+    size = {"storage": "640Mi"}
+    patch("pv", {"spec": {"capacity": size}})
+    pending = {"storage": "NodeResizePending"}
+    status = {"allocatedResources": size, "allocatedResourceStatuses": pending}
+    patch("pvc", {"status": status}, "--subresource=status")
+    cluster.kubectl("annotate", "pod", fs_type, "sync=now")
+    grows = fs_type == "xfs"
+    state = "jsonpath={.status.capacity.storage}=640Mi" if grows else "condition=NodeResizeError"
+    cluster.kubectl("wait", f"pvc/{fs_type}", f"--for={state}", "--timeout=90s")
+    measure = "import shutil; print(shutil.disk_usage('/v/disk').total >> 20)"
+    size_mib = int(cluster.kubectl("exec", fs_type, "--", "python3", "-c", measure))
+    assert (size_mib > 320) == grows
+    cluster.kubectl("delete", "pod", fs_type)
     wait_unmounted(cluster, f"{empty_disk} ")

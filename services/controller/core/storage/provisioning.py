@@ -190,6 +190,8 @@ def _unsupported_reason(claim: PersistentVolumeClaim, storage_class: StorageClas
         return "block volumes are not supported by the provisioner"
     if claim.spec.selector is not None:
         return "claim Selector is not supported"
+    if claim.spec.volume_attributes_class_name:  # only a CSI PV can have one, and so match
+        return "VolumeAttributesClasses are not supported by the provisioner"
     if storage_class.mount_options:
         return "mount options are not supported by the provisioner"
     return ""

@@ -5,6 +5,7 @@ Source: kubelet, pkg/kubelet/kubelet_pods.go (makeMounts, resolveRecursiveReadOn
 
 import posixpath
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import PurePath
 
 from pybernetes.api.core_v1 import Container, VolumeMount
@@ -53,6 +54,14 @@ def mounts(
         for mount in container.volume_mounts
     ]
     return sorted(volume_mounts, key=lambda mount: mount.target)
+
+
+def without_recursion(mount: Mount) -> Mount:
+    """Return a mount for a runtime that cannot make submounts read-only. Raises ConfigError."""
+    if mount.recursive_read_only and not mount.if_possible:
+        text = "requested recursive read-only mode, but it is not supported by the runtime"
+        raise ConfigError(f'volume "{mount.volume}" {text}')
+    return replace(mount, recursive_read_only=False)
 
 
 def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[str, str]:

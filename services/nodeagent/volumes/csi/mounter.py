@@ -153,7 +153,7 @@ class CsiMounter:
                 text = f"NodeExpand is not supported by the CSI driver {volume.driver}"
                 raise ExpansionError(text, Cause.UNSUPPORTED)
             secrets = await self._read_secret(volume.expand_secret)
-        except (ConfigError, ApiError) as error:
+        except ConfigError as error:
             raise ExpansionError(f"Expander.NodeExpand failed: {error}") from error
         staging = self._path_seen_by(driver, self._staging_path(driver, volume.handle))
         expand_request = pb.NodeExpandVolumeRequest(
@@ -194,7 +194,11 @@ class CsiMounter:
         tokens = {}
         for wanted in token_requests:
             key = TokenKey(wanted.audience, wanted.expiration_seconds or TOKEN_LIFETIME_S)
-            tokens[wanted.audience] = await request_token(self._client, pod, key)
+            try:
+                tokens[wanted.audience] = await request_token(self._client, pod, key)
+            except ApiError as error:
+                text = "mounter.SetUpAt failed to get service accoount token attributes"  # sic
+                raise ConfigError(f"kubernetes.io/csi: {text}: {error.message}") from error
         return {csi.TOKENS: json.dumps(tokens)} if tokens else {}
 
     async def unmount_all(self, pod_dir: Path) -> None:
@@ -256,11 +260,11 @@ class CsiMounter:
         if ref is None:
             return {}
         namespace, name = ref
-        secret = await self._get_or_none(Secret, name, namespace)
-        if secret is None:
-            raise ConfigError(
-                f'failed to get secret {namespace}/{name}: secrets "{name}" not found'
-            )
+        try:
+            secret = await self._client.get(Secret, name, namespace)
+        except ApiError as error:
+            text = f"failed to get secret {namespace}/{name}: {error.message}"
+            raise ConfigError(text) from error
         return {key: base64.b64decode(value).decode() for key, value in secret.data.items()}
 
     async def _get_or_none(self, kind: Any, name: str, namespace: str = "") -> Any:

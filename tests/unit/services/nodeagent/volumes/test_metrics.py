@@ -108,6 +108,19 @@ async def test_a_restarted_agent_counts_the_volumes_of_running_pods(new_agent: N
     assert scrape(restarted.metrics, pod).sum(MOUNTS) == 0
 
 
+async def test_image_volume_mounts_are_counted(new_agent: NewAgent, tmp_path: Path) -> None:
+    volumes = new_agent()
+    image = {"image": {"reference": "app"}}
+    pod = pod_with(image, image)
+    (tmp_path / "volumes" / "u").mkdir(parents=True)
+    (tmp_path / "volumes" / "u" / "v1").touch()  # in the way of the second mount point
+    with pytest.raises(NotMounted, match='MountVolume.SetUp failed for volume "v1"'):
+        await bind(volumes, pod)
+    samples = scrape(volumes.metrics, pod)
+    names = ("requested", "mounted_succeed", "mounted_errors")
+    assert [samples.sum(f"kubelet_image_volume_{name}_total") for name in names] == [2, 1, 1]
+
+
 def test_only_registered_csi_drivers_get_a_series() -> None:
     metrics = VolumeMetrics(has_driver="real".__eq__)
     for driver in ("real", "invented-1", "invented-2"):

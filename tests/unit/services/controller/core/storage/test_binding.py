@@ -143,6 +143,11 @@ def test_concurrent_pvcs_spread_over_equal_pvs() -> None:
             "VolumeMismatch",
             'Cannot bind to requested volume "pv": storageClassName does not match',
         ),
+        (
+            volume(volumeAttributesClassName="gold"),
+            "VolumeMismatch",
+            'Cannot bind to requested volume "pv": volumeAttributesClassName does not match',
+        ),
     ],
 )
 def test_pv_requested_by_name_must_be_unbound_and_compatible(
@@ -249,6 +254,13 @@ def test_selected_node_is_cleared_if_it_has_no_local_volumes() -> None:
             "ProvisioningFailed",
             'failed to provision volume with StorageClass "standard": block volumes are not'
             " supported by the provisioner",
+        ),
+        (
+            storage_class(),
+            {"volumeAttributesClassName": "gold"},
+            "ProvisioningFailed",
+            'failed to provision volume with StorageClass "standard": VolumeAttributesClasses are'
+            " not supported by the provisioner",
         ),
     ],
 )

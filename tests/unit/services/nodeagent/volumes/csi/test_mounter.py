@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Node, Secret
 from pybernetes.api.storage_v1 import CSIDriver, CSINode, VolumeAttachment
+from pybernetes.machinery.errors import Forbidden
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.runtime.protocol import Rejected
 from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
@@ -132,6 +133,20 @@ async def test_volume_is_kept_until_its_driver_has_unpublished_it(bench: Bench) 
         await eventually(lambda: bench.volumes.driver(NAME))
         await bench.volumes.remove("a")
     assert bench.volumes.pods() == set()
+
+
+async def test_refused_token_or_secret_is_a_failed_mount(bench: Bench) -> None:
+    async with csi_driver.running(bench.driver, bench.socket):
+        await eventually(lambda: bench.driver.registered)
+        spec = {"tokenRequests": [{"audience": "vault"}], "serviceAccountTokenInSecrets": True}
+        bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
+        bench.fake.fail("Create", Forbidden("not for this audience"))
+        with pytest.raises(NotMounted, match="token attributes: not for this audience$"):
+            await bench.bind(pod("a", CLAIM), bound_pvc())
+        references = bound_pvc(nodePublishSecretRef={"namespace": "default", "name": "key"})
+        with pytest.raises(NotMounted, match='secret default/key: secrets "key" not found$'):
+            await bench.bind(pod("a", CLAIM), references)
+    assert bench.driver.published == []
 
 
 def failing_once(driver: FolderDriver, method: str, code: grpc.StatusCode) -> None:
