@@ -3,6 +3,8 @@
 `node/plugins.py` discovers the drivers' sockets, and calls `Drivers.connect` for each. It then
 passes all connected drivers to `Drivers.changed`, which registers them.
 
+A driver that is killed leaves its socket behind. It stays registered, but is not *connected*.
+
 Source: kubelet, pkg/kubelet/cm/dra/plugin.
 """
 
@@ -16,6 +18,7 @@ from google.protobuf.message import Message
 from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import registration_pb2
 from pybernetes.rpc.dra import v1_pb2 as pb
+from pybernetes.tasks import TaskGroup
 
 from ..boundaries import format_rpc_error
 from ..core.pods.environment import ConfigError
@@ -38,9 +41,21 @@ class Driver:
         self.name = name
         self._package = package
         self.channel = dial(f"unix:{endpoint}", tls=None)
+        self.is_connected = True
+        """False from a failed attempt to connect until a successful one."""
 
     async def close(self) -> None:
         await self.channel.close()
+
+    async def follow_connection(self, on_change: Callable[[], None]) -> None:
+        """Keep connecting until the driver is closed; call `on_change` when `is_connected` does."""
+        states = grpc.ChannelConnectivity
+        while (state := self.channel.get_state(try_to_connect=True)) is not states.SHUTDOWN:
+            ends_it = states.TRANSIENT_FAILURE if self.is_connected else states.READY
+            if state is ends_it:
+                self.is_connected = not self.is_connected
+                on_change()
+            await self.channel.wait_for_state_change(state)
 
     async def prepare(self, claim: pb.Claim) -> Sequence[pb.Device]:
         """Call NodePrepareResources for a claim."""
@@ -74,6 +89,8 @@ class Driver:
         """Raise ConfigError unless a call's results report success for the ResourceClaim."""
         if claim.uid not in results:
             raise ConfigError(f"{method} skipped 1 ResourceClaims")
+        if unknown := sorted(set(results) - {claim.uid}):
+            raise ConfigError(f"{method} returned result for unknown claim UID {unknown[0]}")
         if message := results[claim.uid].error:
             raise ConfigError(f"{method} failed for ResourceClaim {claim.name}: {message}")
 
@@ -83,24 +100,28 @@ class Drivers:
 
     def __init__(self) -> None:
         self.on_driver: Callable[[str], None] = lambda _name: None
-        """Called with the name of each driver that is added, removed or replaced."""
-        self.deregistered = asyncio.Event()
-        """Set when a driver deregisters."""
-        self._drivers: Sequence[Driver] = ()
+        """Called with a driver's name when `get` has another result for it."""
+        self.lost = asyncio.Event()
+        """Set when a driver deregisters or disconnects."""
+        self._instances: Sequence[Driver] = ()
+        """Oldest first. While a driver is being upgraded, two instances share its name."""
+        self._chosen: dict[str, Driver] = {}
+        """The instance that gets the calls, by name."""
+        self._connected_names: set[str] = set()
+        self._has_changed = asyncio.Event()
 
     def names(self) -> set[str]:
-        return {driver.name for driver in self._drivers}
+        """Return the names of the registered drivers."""
+        return set(self._chosen)
+
+    def connected_names(self) -> set[str]:
+        return set(self._connected_names)
 
     def get(self, name: str) -> Driver:
-        """Return a driver by its name. Raises ConfigError if none is registered.
-
-        While a driver is being upgraded, two instances may share the name; the newer one is
-        returned.
-        """
-        driver = next((other for other in reversed(self._drivers) if other.name == name), None)
-        if driver is None:
+        """Return a driver's newest instance, preferably a connected one. Raises ConfigError."""
+        if name not in self._chosen:
             raise ConfigError(f"DRA driver {name} is not registered")
-        return driver
+        return self._chosen[name]
 
     async def connect(self, info: registration_pb2.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver using a supported API version. Raises ConfigError."""
@@ -113,11 +134,29 @@ class Drivers:
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
         """Replace the set of registered drivers."""
-        before = {driver.name: driver for driver in self._drivers}
-        after = {driver.name: driver for driver in plugins}
-        if before.keys() - after.keys():
-            self.deregistered.set()
-        self._drivers = plugins
-        for name in sorted(before | after):
-            if before.get(name) is not after.get(name):
+        self._instances = plugins
+        self._has_changed.set()
+        self._choose()
+
+    async def follow_connections(self) -> None:
+        """Watch the connection of each registered instance, until cancelled."""
+        followed: set[Driver] = set()
+        async with TaskGroup() as tasks:
+            while True:
+                self._has_changed.clear()
+                for driver in set(self._instances) - followed:
+                    tasks.create_task(driver.follow_connection(self._choose), name=driver.name)
+                followed = set(self._instances)
+                await self._has_changed.wait()
+
+    def _choose(self) -> None:
+        """Choose each driver's instance, and announce what has changed."""
+        before = self._chosen
+        connected = {driver.name: driver for driver in self._instances if driver.is_connected}
+        self._chosen = {driver.name: driver for driver in self._instances} | connected
+        if self._connected_names - connected.keys():
+            self.lost.set()
+        self._connected_names = set(connected)
+        for name in sorted(before | self._chosen):
+            if before.get(name) is not self._chosen.get(name):
                 self.on_driver(name)

@@ -23,6 +23,7 @@ from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
 from pybernetes.linux.files import replace_file
+from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
@@ -35,7 +36,7 @@ from ..core.devices import cdi
 from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
-from .drivers import Drivers
+from .drivers import Driver, Drivers
 from .plugin_socket import PluginSocket
 from .slices import PublishedSlices
 
@@ -105,6 +106,7 @@ class PodDevices:
             if self._uses_devices:
                 serving = run_with_retries("device-plugins", self.plugins.run)
                 self._tasks.create_task(serving, name="device-plugins")
+            self._tasks.create_task(self.drivers.follow_connections(), name="dra-connections")
             if self._config.release.serves("resource.k8s.io", "resourceslices"):
                 await PublishedSlices(self._client, self._config, self.drivers).run()
             await asyncio.Event().wait()  # keep the group open for `_driver_changed` to add tasks
@@ -113,6 +115,10 @@ class PodDevices:
         """Return the UIDs of all pods that have devices on this node."""
         allocated = self.plugins.devices.pods() if self.plugins.devices else set()
         return allocated | {uid for entry in self._checkpoint.values() for uid in entry.pods}
+
+    def holds_claims(self, pod_uid: str) -> bool:
+        """Return whether a pod uses a ResourceClaim that is prepared, even if only in part."""
+        return any(pod_uid in entry.pods for entry in self._checkpoint.values())
 
     def health(self, pod: Pod) -> list[tuple[str, ResourceStatus]]:
         """Return the health of a pod's devices, with the names of their containers."""
@@ -135,18 +141,14 @@ class PodDevices:
             await self.plugins.devices.allocate(pod)
 
     async def prepare(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:
-        """Prepare a pod's ResourceClaims; return the devices by claim name.
-
-        Raises ConfigError, ApiError.
-        """
-        # A claim's key is "namespace/name".
-        claim_names = [key.partition("/")[2] for key in device_claims.claim_keys(pod)]
+        """Prepare a pod's ResourceClaims; return the devices by claim name. Raises ConfigError."""
+        claim_names = _claim_names(pod)
         if not claim_names or not self._uses_devices:
             return {}
         claims = [await self._fetch_claim(pod, name) for name in claim_names]
         for claim in claims:
             for driver in _drivers_of(claim):
-                self._require_driver(driver, pod)
+                self._require_driver(driver, pod.metadata.uid)
             self._check_no_old_claim(claim, pod)
         by_claim = {}
         for claim in claims:
@@ -157,10 +159,14 @@ class PodDevices:
     async def edits(self, pod: Pod, container: Container) -> tuple[list[str], cdi.Edits]:
         """Return a container's CDI device names and edits.
 
-        The names are resolved to edits here unless the runtime supports CDI. Raises ConfigError,
-        ApiError.
+        The names are resolved to edits here unless the runtime supports CDI. Raises ConfigError.
+
+        A restart of a container needs neither its driver nor the API server. Differs: the first
+        one after a restart of the agent needs both.
         """
-        by_claim = await self.prepare(pod)
+        by_claim = self._prepared_devices(pod)
+        if by_claim.keys() != set(_claim_names(pod)):
+            by_claim = await self.prepare(pod)
         cdi_names: list[str] = []
         for claim, request in requests(pod, container):
             for device in by_claim.get(claim, ()):
@@ -183,6 +189,13 @@ class PodDevices:
         """
         if self.plugins.devices:
             await self.plugins.devices.release(pod_uid)
+        await self.unprepare(pod_uid)
+
+    async def unprepare(self, pod_uid: str) -> None:
+        """Remove a pod from its ResourceClaims, and unprepare those that it was the last to use.
+
+        Raises ConfigError.
+        """
         for claim_uid in [
             entry.uid for entry in self._checkpoint.values() if pod_uid in entry.pods
         ]:
@@ -192,9 +205,17 @@ class PodDevices:
                 if not remaining:
                     claim = pb.Claim(namespace=entry.namespace, uid=entry.uid, name=entry.name)
                     for driver in entry.drivers:
-                        await self.drivers.get(driver).unprepare(claim)
+                        await self._require_driver(driver, pod_uid).unprepare(claim)
                     self._devices_by_claim.pop(entry.uid, None)
                 await self._save_entry(msgspec.structs.replace(entry, pods=remaining))
+
+    def _prepared_devices(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:
+        """Return, by claim name, the devices that this process has had prepared for a pod."""
+        return {
+            entry.name: self._devices_by_claim[entry.uid]
+            for entry in self._checkpoint.values()
+            if pod.metadata.uid in entry.pods and entry.uid in self._devices_by_claim
+        }
 
     def _lock_for(self, claim_uid: str) -> asyncio.Lock:
         """Return the lock that serializes preparing and unpreparing a claim."""
@@ -206,7 +227,10 @@ class PodDevices:
 
     async def _fetch_claim(self, pod: Pod, name: str) -> ResourceClaim:
         """Fetch a ResourceClaim and check that it is allocated and reserved for the pod."""
-        claim = await self._client.get(ResourceClaim, name, pod.metadata.namespace)
+        try:
+            claim = await self._client.get(ResourceClaim, name, pod.metadata.namespace)
+        except ApiError as error:
+            raise ConfigError(f"fetch ResourceClaim {name}: {error.message}") from error
         if claim.status.allocation is None:
             raise ConfigError(f"ResourceClaim {name}: not allocated")
         if not device_claims.is_reserved(claim, pod):
@@ -264,12 +288,12 @@ class PodDevices:
                 hint = "previous pod force-deleted?"
                 raise ConfigError(f"old ResourceClaim with {detail} still exists ({hint})")
 
-    def _require_driver(self, driver: str, pod: Pod) -> None:
-        """Raise ConfigError if a driver is not registered, and wake the pod once it is."""
+    def _require_driver(self, driver: str, pod_uid: str) -> Driver:
+        """Return a driver. If it is missing, raise ConfigError, and wake the pod on its return."""
         try:
-            self.drivers.get(driver)
+            return self.drivers.get(driver)
         except ConfigError:
-            self._waiting.setdefault(driver, set()).add(pod.metadata.uid)
+            self._waiting.setdefault(driver, set()).add(pod_uid)
             raise
 
     def _driver_changed(self, name: str) -> None:
@@ -302,6 +326,10 @@ class PodDevices:
     def _forward_change(self, uid: str) -> None:
         """Call `on_change`, which is replaced after this object's construction."""
         self.on_change(uid)
+
+
+def _claim_names(pod: Pod) -> list[str]:
+    return [key.partition("/")[2] for key in device_claims.claim_keys(pod)]  # "namespace/name"
 
 
 def _to_prepared_device(driver: str, device: pb.Device) -> PreparedDevice:

@@ -15,13 +15,13 @@ from ..config import Config
 from .drivers import Drivers
 
 WIPE_DELAY_S: Final = 30.0
-"""How long a deregistered driver has for a restart, before its ResourceSlices are deleted."""
+"""How long a lost driver has for a restart, before its ResourceSlices are deleted."""
 
 log = get_logger("devices")
 
 
 class PublishedSlices:
-    """Removes stale ResourceSlices after a driver deregisters, and after the agent starts."""
+    """Removes stale ResourceSlices after a driver is lost, and after the agent starts."""
 
     def __init__(
         self,
@@ -37,24 +37,23 @@ class PublishedSlices:
         self._delay_s = gone_s
 
     async def run(self) -> None:
-        """Delete the slices of unregistered drivers until cancelled."""
+        """Delete the slices of drivers that are not connected, until cancelled."""
         while True:
-            # `Drivers` sets this event whenever a driver deregisters.
-            self._drivers.deregistered.clear()
+            self._drivers.lost.clear()
             await asyncio.sleep(self._delay_s)
             try:
                 await self._delete_stale()
             except ApiError as error:
                 log.info("cannot clean up ResourceSlices, will retry", why=error.message)
                 continue
-            await self._drivers.deregistered.wait()
+            await self._drivers.lost.wait()
 
     async def _delete_stale(self) -> None:
         selector = f"spec.nodeName={self._node}"
         slices = await self._client.list(ResourceSlice, field_selector=selector)
         publishers = {resource_slice.spec.driver for resource_slice in slices.items}
-        for name in sorted(publishers - self._drivers.names()):
-            log.info("DRA driver did not re-register", driver=name)
+        for name in sorted(publishers - self._drivers.connected_names()):
+            log.info("DRA driver did not come back", driver=name)
             await self._client.delete_collection(
                 ResourceSlice, field_selector=f"{selector},spec.driver={name}"
             )

@@ -21,6 +21,7 @@ from pybernetes.machinery.errors import ApiError
 
 from ..boundaries import contain_errors, raise_as
 from ..core.pods.conditions import was_true
+from ..core.pods.environment import ConfigError
 from ..core.pods.observed import Observed
 from ..core.pods.plan import (
     SANDBOX,
@@ -32,6 +33,7 @@ from ..core.pods.plan import (
     StartContainer,
     Step,
     StopContainer,
+    UnprepareClaims,
     log_fields,
 )
 from ..core.pods.resize import with_effective_resources
@@ -90,7 +92,10 @@ class StepRunner:
             with self._metrics.track_operation(OPERATIONS[StopContainer]):
                 await self._actions.stop_containers(self._pod, stops, sandbox_ip(observed))
         for step in plan.steps:
-            if not isinstance(step, StopContainer):
+            if isinstance(step, UnprepareClaims):  # not an operation of the runtime
+                self._log(step)
+                await self._unprepare_claims()
+            elif not isinstance(step, StopContainer):
                 self._log(step)
                 with self._metrics.track_operation(OPERATIONS[type(step)]):
                     await self._perform_step(step, observed)
@@ -140,6 +145,15 @@ class StepRunner:
         else:
             self.failures.pop(SANDBOX, None)
 
+    async def _unprepare_claims(self) -> None:
+        try:
+            await self._actions.devices.unprepare(self._pod.metadata.uid)
+        except ConfigError as error:
+            text = f"Failed to unprepare dynamic resources: {error}"
+            self._back_off(SANDBOX, StartError("FailedPrepareDynamicResources", text))
+        else:
+            self.failures.pop(SANDBOX, None)
+
     async def _resize_container(self, step: ResizeContainer) -> None:
         try:
             with self._convert_errors("ResizeError"):
@@ -183,8 +197,12 @@ class StepRunner:
         return contain_errors("step", convert, passing=expected, pod=self._pod.metadata.name)
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:
-        """Record a failed step of a container or the sandbox, and emit an event."""
+        """Record a failed operation of the runtime on a container or the sandbox."""
         self._metrics.record_error(OPERATIONS[type(step)])
+        self._back_off(name, error)
+
+    def _back_off(self, name: str, error: StartError) -> None:
+        """Set the time at which a failed step is retried, and emit an event."""
         previous = self.failures.get(name)
         now = self._clock.now()
         containers = all_containers(self._pod)

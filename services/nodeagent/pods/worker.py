@@ -394,6 +394,7 @@ class PodWorker:
             observed = observed.without(starting.name, starting.attempt)
         now = self._clock.now()
         is_ending = self._pod_failure is not None
+        holds_claims = self._actions.devices.holds_claims(self._pod.metadata.uid)
         inputs = Inputs(
             pod=self._actions.without_unsupported(self._pod),
             observed=observed,
@@ -406,6 +407,7 @@ class PodWorker:
             started_with=dict(self._steps.started_with),
             release=self._actions.config.release,
             awaits_volumes=self._actions.volumes.are_pending(self._pod),
+            holds_claims=holds_claims and not self._is_gone_from_api,  # then no phase has to wait
         )
         if self._actions.simulator is not None:
             inputs, self._outlook = await self._actions.simulator.steer(inputs)

@@ -28,6 +28,7 @@ from datetime import datetime, timedelta
 from pybernetes.api.core_v1 import Container
 from pybernetes.rules.pod_resources import is_sidecar
 
+from .admission import is_terminal
 from .observed import UNKNOWN_CODE, ContainerRun, Observed, Phase
 from .plan import (
     SANDBOX,
@@ -38,6 +39,7 @@ from .plan import (
     ResizeContainer,
     StartContainer,
     StopContainer,
+    UnprepareClaims,
 )
 from .resize import resize
 from .restarts import PULL_FAILED, Backoff, Reset, reset_of, should_restart
@@ -56,6 +58,28 @@ def decide(inputs: Inputs) -> Plan:
 
     Kubernetes: `computePodActions`.
     """
+    plan = _plan_pod(inputs)
+    is_turning_terminal = plan.terminal and not is_terminal(inputs.pod)
+    if is_turning_terminal and inputs.holds_claims and not inputs.observed.running():
+        return _plan_unprepare(inputs)
+    return plan
+
+
+def _plan_unprepare(inputs: Inputs) -> Plan:
+    """Plan to unprepare the pod's ResourceClaims. Until that succeeds, the pod keeps its phase.
+
+    A terminal phase would let the control plane give the devices to another pod.
+
+    Kubernetes: `SyncTerminatingPod`.
+    """
+    failure = inputs.failures.get(SANDBOX)
+    if failure is not None and failure.retry_at > inputs.now:
+        return Plan(recheck_at=failure.retry_at)
+    return Plan((UnprepareClaims(),))
+
+
+def _plan_pod(inputs: Inputs) -> Plan:
+    """Plan the pod's sandbox and containers, by the cases in this module's docstring."""
     if inputs.pod.metadata.deletion_timestamp is not None:
         return terminate(inputs, terminal="")  # the exit codes will decide the phase
     if inputs.pod.status.phase in ("Succeeded", "Failed"):

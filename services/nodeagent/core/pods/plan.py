@@ -53,6 +53,11 @@ class ResizeContainer:
 
 
 @dataclass(frozen=True, slots=True)
+class UnprepareClaims:
+    """Have the DRA drivers unprepare the ResourceClaims of a pod whose containers have ended."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReleaseNetwork:
     """Release the IP address of a terminal pod."""
 
@@ -67,6 +72,7 @@ Step = (
     | StartContainer
     | StopContainer
     | ResizeContainer
+    | UnprepareClaims
     | ReleaseNetwork
     | RemoveSandbox
 )
@@ -144,6 +150,8 @@ class Inputs:
     """The Kubernetes release whose behaviour applies."""
     awaits_volumes: bool = False
     """Whether the pod has volumes that the node agent has not mounted since its own start."""
+    holds_claims: bool = False
+    """Whether the pod uses ResourceClaims that DRA drivers have yet to unprepare."""
 
     @property
     def shown_sandbox(self) -> Sandbox | None:
