@@ -12,6 +12,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.uninterrupted import in_thread
 
+from ..boundaries import contain_errors
 from ..config import Config
 from ..core.images.garbage import Disk, Policy, removable_images, surplus_bytes
 from ..core.node.settings import Settings
@@ -110,6 +111,10 @@ class ImageGarbageCollector:
         return folder.exists() and folder.stat().st_dev != self._data_dir.stat().st_dev
 
     async def _remove(self, image: Image) -> None:
-        """Remove an image; the runtime keeps it if it is in use."""
+        """Remove an image; the runtime keeps it if it is in use.
+
+        A failure must hold up neither the other images nor the eviction that may have to follow.
+        """
         log.info("removing image if unused", names=" ".join(image.names), id=image.id)
-        await self._runtime.remove_image(image.id)
+        with contain_errors("image removal", id=image.id):
+            await self._runtime.remove_image(image.id)

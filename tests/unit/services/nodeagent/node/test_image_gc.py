@@ -26,6 +26,8 @@ class RuntimeWithImages(FakeRuntime):
         return list(self.stored.values())
 
     async def remove_image(self, id: str) -> None:
+        if id == "broken":
+            raise OSError("the runtime cannot remove this image")
         if id != "used":
             self.stored.pop(id, None)
 
@@ -48,3 +50,13 @@ async def test_images_are_removed_by_maximum_age_or_under_disk_pressure(
     assert set(runtime.stored) == remaining
     await collector.remove_unused()
     assert set(runtime.stored) == {"used"}
+
+
+async def test_an_image_that_cannot_be_removed_does_not_keep_the_others(tmp_path: Path) -> None:
+    config = Config(data_dir=tmp_path)
+    clock = FakeClock()
+    runtime = RuntimeWithImages(config, clock)
+    runtime.stored["broken"] = Image("broken", ("broken",), 1, used_at=clock.now())
+    collector = ImageGarbageCollector(config, Settings(image_gc_age_min=Seconds(0)), runtime, clock)
+    await collector.remove_unused()
+    assert set(runtime.stored) == {"used", "broken"}
