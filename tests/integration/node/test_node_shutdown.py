@@ -20,6 +20,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.credentials import with_cluster_settings
 from pybernetes.services.nodeagent.node.runtimes import cleanup
 from pybernetes.testing.ports import free_port
+from tests.support.pod_bench import container, running
 from tests.support.waiting import eventually
 
 SETTINGS = """
@@ -100,3 +101,28 @@ async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
         assert each.status.message == "Pod was terminated in response to imminent node shutdown."
         conditions = {condition.type: condition.reason for condition in each.status.conditions}
         assert conditions["DisruptionTarget"] == "TerminationByKubelet"
+
+
+async def test_a_shutdown_rejects_new_pods_and_cuts_a_grace_period_short(tmp_path: Path) -> None:
+    settings = tmp_path / "kubelet.yaml"
+    settings.write_text(SETTINGS.replace("20s", "13s"))  # 3 s for ordinary pods
+    main = container("main", "", lifecycle={"preStop": {"sleep": {"seconds": 3600}}})
+
+    async def add_pod_during_shutdown() -> None:
+        await node.watch_until(lambda: "Killing" in dict(node.events("slow")))
+        node.run("late")
+
+    async with (
+        asyncio.TaskGroup() as tasks,
+        running(tmp_path, "127.99", "fake", config=settings, shutdown_on_sigterm="always") as node,
+    ):
+        node.run(
+            "slow", containers=[main], restartPolicy="Always", terminationGracePeriodSeconds=3600
+        )
+        await node.watch_until(lambda: node.pod("slow").status.phase == "Running")
+        tasks.create_task(add_pod_during_shutdown())
+    statuses = [node.pod(name).status for name in ("slow", "late")]
+    assert [(each.phase, each.reason) for each in statuses] == [
+        ("Failed", "Terminated"),
+        ("Failed", "NodeShutdown"),
+    ]
