@@ -62,10 +62,12 @@ def config(directory: Path, network: str, runtime: str) -> Config:
     )
 
 
-def actions(settings: Config, runtime: ContainerRuntime) -> PodActions:
+def actions(
+    settings: Config, runtime: ContainerRuntime, apiserver: str = UNUSED_APISERVER
+) -> PodActions:
     """Return the PodActions of a node."""
     clock = SystemClock()
-    client = ObjectsClient(dial(UNUSED_APISERVER, None), field_manager="test")
+    client = ObjectsClient(dial(apiserver, None), field_manager="test")
     informers = Informers(client, None)  # type: ignore[arg-type]
     recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
     allocatable = allocatable_of(settings, Settings())

@@ -2,17 +2,17 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.api.core_v1 import PodStatus
-from pybernetes.client.events import EventRecorder
+from pybernetes.api.core_v1 import Node, PodStatus
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.machinery.errors import NotFound
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
@@ -33,16 +33,26 @@ class OneWorker(PodBench):
         clock = SystemClock()
         self.client = client
         self.runtime = FakeRuntime(config, clock)
-        recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
-        self.actions = replace(one_node.actions(config, self.runtime), recorder=recorder)
-        self.tasks = [asyncio.create_task(recorder.run())]
+        self.actions = one_node.actions(config, self.runtime, api.target)
+        self.tasks = [asyncio.create_task(self.actions.recorder.run())]
 
     async def start(self, name: str) -> PodStatus:
         """Start the worker of a pod that `run` has created."""
         self.worker = PodWorker(self.pod(name), self.actions, self.client, SystemClock())
         await self.runtime.start(lambda _uid: self.worker.poke())
         self.tasks.append(asyncio.create_task(self.worker.run()))
+        self.tasks.append(asyncio.create_task(self._forward_changes(name)))
         return await self.settled()
+
+    async def _forward_changes(self, name: str) -> None:
+        """Stand in for the pod informer."""
+        changed = asyncio.Event()
+        self.api.watchers.add(changed)
+        with suppress(NotFound):
+            while True:
+                changed.clear()
+                self.worker.update(self.pod(name))
+                await changed.wait()
 
     async def settled(self) -> PodStatus:
         """Wait until the worker is done, or only waits for a retry."""
@@ -50,7 +60,7 @@ class OneWorker(PodBench):
         return self.pod(self.worker.pod.metadata.name).status
 
     async def updated(self) -> PodStatus:
-        """Pass on a change of the pod, as the informer would."""
+        """Wait until the worker has acted on a change of the pod."""
         self.worker.update(self.pod(self.worker.pod.metadata.name))
         return await self.settled()
 
@@ -76,6 +86,7 @@ async def one_worker(directory: Path, **flags: Any) -> AsyncIterator[OneWorker]:
     """Run an in-memory API server for a worker, which ends with the context."""
     config = replace(one_node.config(directory, "127.99", "fake"), **flags)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
+        api.put(Node, {"metadata": {"name": config.node_name}})
         node = OneWorker(api, config, ObjectsClient(channel, field_manager="test"))
         try:
             yield node

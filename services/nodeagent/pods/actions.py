@@ -242,10 +242,12 @@ class PodActions:
         if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
             raise env.ConfigError(f"unable to find target container {target}")
         env_file_texts = await in_thread(env_files.read, self.pod_dir(pod), container)
-        references = replace(references, files=env_file_texts)
+        references = replace(references, files=env_file_texts, is_strict=self.config.strict)
         # As in the kubelet, the error of a volume comes before that of a variable.
-        ready_volumes = await self.volumes.set_up(pod, references, ip)
+        ready_volumes = await self.volumes.set_up(pod, references, ip, container)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
+        for message in forgiven.env_file_faults(container, env_file_texts):
+            self.event(pod, container.name, "Warning", FORGIVEN, message)
         bound = await self.volumes.bind(pod, container, variables, ready_volumes)
         termination_mounts = await in_thread(
             termination.create_message_file,
@@ -383,7 +385,7 @@ class PodActions:
         used_bytes = usage.memory_bytes if usage else 0
         current_limits = run.limits if run else None
         if text := memory_decrease_error(step.name, current_limits, step.limits, used_bytes):
-            raise StartError("ResizeError", text, event="ResizeError")
+            raise StartError("ResizeError", text)
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
 
     async def resize_pod(self, pod: Pod, *, is_deferred: bool) -> None:

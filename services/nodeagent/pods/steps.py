@@ -206,10 +206,12 @@ class StepRunner:
         previous = self.failures.get(name)
         now = self._clock.now()
         containers = all_containers(self._pod)
-        image = next((container.image for container in containers if container.name == name), "")
+        images = (container.image for container in containers if container.name == name)
+        image = error.image or next(images, "")
         retry = self._pull_retry if error.reason == PULL_FAILED else QUICK_RETRY
         self.failures[name] = next_failure(previous, error.reason, str(error), now, image, retry)
-        self._emit_failure_event(name, error)
+        if error.reason != "ResizeError":  # that event follows from the pod's condition
+            self._emit_failure_event(name, error)
 
     def _emit_failure_event(self, name: str, error: StartError) -> None:
         """Emit the Warning for a failed container or `SANDBOX`, in the kubelet's wording."""

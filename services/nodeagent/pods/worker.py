@@ -380,9 +380,8 @@ class PodWorker:
             return True
         if any(isinstance(step, RemoveSandbox) for step in plan.steps):
             return True  # the containers' exit codes are removed with the sandbox
-        # A deferred resize may fit now. Containers start with their old resources until the status
-        # drops the deferral.
-        return is_deferred(inputs.pod) and not (inputs.shortage or plan.terminal)
+        # The status decides whether containers start with their old or their new resources.
+        return is_deferred(inputs.pod) != bool(inputs.shortage) and not plan.terminal
 
     async def _observe(self) -> Inputs:
         """Gather the inputs of `decide`, and make the probes match the running containers."""

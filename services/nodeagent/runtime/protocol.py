@@ -56,6 +56,8 @@ class StartError(Exception):
         self.reason = reason
         self.event = event
         """The reason of the corresponding event."""
+        self.image = ""
+        """Set if the image at fault is that of a volume, and not the container's own."""
 
 
 class Rejected(Exception):

@@ -36,7 +36,13 @@ from ..core.volumes.expansion import Expandable, expandable_volumes
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts, without_recursion
 from ..core.volumes.pvc import setup_error
-from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
+from ..runtime.protocol import (
+    BoundMount,
+    ContainerConfig,
+    ContainerRuntime,
+    StartError,
+    discard_event,
+)
 from . import disks, files, layers, ownership, paths, provisioned, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
@@ -113,8 +119,12 @@ class PodVolumes:
         """
         return bool(pod.spec.volumes) and pod.metadata.uid not in self._mounted_pods
 
-    async def set_up(self, pod: Pod, references: References, ip: str) -> ReadyVolumes:
-        """Create, write and mount a pod's volumes on the node. Raises ConfigError.
+    async def set_up(
+        self, pod: Pod, references: References, ip: str, container: Container | None = None
+    ) -> ReadyVolumes:
+        """Create, write and mount a pod's volumes on the node. Raises ConfigError or StartError.
+
+        If this is for the start of a `container`, only its own image volumes are pulled.
 
         Kubernetes: `WaitForAttachAndMount`.
         """
@@ -139,7 +149,7 @@ class PodVolumes:
             self._mounted_pods.add(uid)
             self.on_change(uid)  # the status shows the pod IP during the pulls that follow
         for volume in resolved:
-            if isinstance(volume, Image):
+            if isinstance(volume, Image) and (container is None or _mounts(container, volume)):
                 with self.metrics.track_mount(uid, volume.name):
                     volume_paths[volume.name] = await self._mount_image(pod, volume, references)
         self.metrics.record_in_use(uid)
@@ -213,7 +223,9 @@ class PodVolumes:
             if isinstance(volume, Csi):
                 await self._mount_csi_or_nfs(pod, volume, again=True)
             elif isinstance(volume, Image) and volume.name not in self._pinned_images.get(uid, ()):
-                await self._mount_image(pod, volume, references)
+                target = self._pod_dir(pod) / volume.name
+                if await in_thread(layers.is_mounted, target, self._runtime.owners):
+                    await self._mount_image(pod, volume, references)  # pins it for a new agent
 
     async def clear_memory(self, pod: Pod) -> None:
         """Empty the memory-backed emptyDirs that a rootless node keeps on disk."""
@@ -362,9 +374,13 @@ class PodVolumes:
             type_ = "Normal" if reason in ("Pulling", "Pulled") else "Warning"
             self._recorder.event(pod, type_, reason, message)
 
-        layer_dirs = await self._runtime.image_layers(
-            uid, config, emit if is_new else discard_event
-        )
+        try:
+            layer_dirs = await self._runtime.image_layers(
+                uid, config, emit if is_new else discard_event
+            )
+        except StartError as error:
+            error.image = volume.reference
+            raise
         self._pinned_images.setdefault(uid, set()).add(volume.name)
         try:
             with self.metrics.count_image_mount():
@@ -415,6 +431,10 @@ def _has_run(pod: Pod) -> bool:
     """Return whether any container of a pod has been created, so that its volumes were mounted."""
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     return any(status.container_id or status.restart_count for status in statuses)
+
+
+def _mounts(container: Container, volume: Image) -> bool:
+    return any(mount.name == volume.name for mount in container.volume_mounts)
 
 
 def _is_disk(volume: Local) -> bool:

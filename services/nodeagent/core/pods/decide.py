@@ -246,9 +246,11 @@ def _plan_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
         if should_restart(container, policy, run.exit_code):
             return _plan_restart(inputs, container, run)
         return Plan()
-    subject = "Init container" if is_sidecar(container) else "Container"
+    is_init = container in inputs.pod.spec.init_containers
+    subject = "Init container" if is_init else "Container"
+    restart_note = "" if is_init else ", will be restarted"
     if run.is_outdated(container.image):
-        message = f"{subject} {container.name} definition changed, will be restarted"
+        message = f"{subject} {container.name} definition changed{restart_note}"
         stop = StopContainer(container.name, spec_grace_s(inputs.pod), message)
         return Plan((stop, StartContainer(container.name, run.attempt + 1)))
     health = inputs.health.get(container.name)
@@ -257,7 +259,7 @@ def _plan_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
     message = f"{subject} {container.name} failed {health.failed.value.lower()} probe"
     policy = container.restart_policy or policy
     if policy != "Never":
-        message += ", will be restarted"
+        message += restart_note
     grace_s = probe_grace_s(inputs.pod, container, health.failed)
     stop = StopContainer(container.name, grace_s, message)
     is_backoff_over = inputs.backoffs.get(container.name, Backoff()).until(run) <= inputs.now

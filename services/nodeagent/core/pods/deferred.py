@@ -12,10 +12,11 @@ from typing import NamedTuple
 import msgspec
 
 from pybernetes.api.core_v1 import Pod, PodStatus
+from pybernetes.rules.pod_resources import CPU, MEMORY, requested
 
 from . import admission
 from .qos import qos_class
-from .resize import requests_more_than_allocated
+from .resize import NO_CAPACITY, requests_more_than_allocated
 
 
 class _Rank(NamedTuple):
@@ -43,6 +44,8 @@ def deferral_reason(
 
     Kubernetes: `sortPendingResizes`, `handlePodResourcesResize`.
     """
+    if excess := _excess_over_capacity(pod, node):
+        return excess
     active = [other for other in others if not admission.is_terminal(other)]
     occupants = {other.metadata.uid: other for other in active}
     for rival in _resizes_ahead_of(pod, active, deferred_uids):
@@ -51,6 +54,18 @@ def deferral_reason(
         if not _shortage(resizing=rival, unchanged=[pod, *neighbours], node=node):
             occupants[rival_uid] = with_resize_granted(rival)
     return _shortage(resizing=pod, unchanged=[*occupants.values()], node=node)
+
+
+def _excess_over_capacity(pod: Pod, node: admission.Host) -> str:
+    """Describe a request that exceeds the whole node. From 1.36 on, the API server refuses it."""
+    if node.allocatable is None or not node.release.disables("1.36"):
+        return ""
+    requests = requested(pod.spec)
+    for name in (MEMORY, CPU):
+        capacity = node.allocatable.get(name, 0)
+        if requests.get(name, 0) > capacity:
+            return f"{NO_CAPACITY}: {name}, requested: {requests[name]}, capacity: {capacity}"
+    return ""
 
 
 def _resizes_ahead_of(pod: Pod, others: Iterable[Pod], deferred_uids: Sequence[str]) -> list[Pod]:

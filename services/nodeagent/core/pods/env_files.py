@@ -21,6 +21,7 @@ _EMPTY_VALUE: Final = re.compile(r"[ \t][^\n]*(?:\n|$)")
 
 def value_of(text: str, key: str) -> str | None:
     """Return a variable's value, or None if it is absent. Raises ValueError on bad syntax."""
+    text = text.replace("\r\n", "\n")
     offset = 0
     while offset < len(text):
         if blank := _BLANK.match(text, offset):

@@ -10,10 +10,9 @@ from collections.abc import Iterator
 from pybernetes.api.core_v1 import Pod, PodSpec
 from pybernetes.primitives.dataclass import dataclass
 
-from ..volumes.ephemeral import all_containers
 from .admission import is_terminal
 from .plan import Plan
-from .restarts import PULL_BACKOFF
+from .restarts import PULL_BACKOFF, PULL_FAILED
 from .stop_order import DEADLINE_EXCEEDED
 
 
@@ -41,8 +40,7 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
         for container in statuses
         if container.state.waiting
     }
-    images = {container.name: container.image for container in all_containers(pod)}
-    for name, (reason, _) in plan.waiting.items():
+    for name, (reason, message) in plan.waiting.items():
         if reported.get(name) == reason:
             continue
         if reason == "CrashLoopBackOff":
@@ -52,7 +50,7 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
         elif reason == "InvalidImageName":
             yield PodEvent(name, "Warning", "Failed", f"Error: {reason}")
         elif reason == PULL_BACKOFF:
-            text = f'Back-off pulling image "{images[name]}"'
+            text = message.partition(f": {PULL_FAILED}")[0]  # Back-off pulling image "nginx"
             yield PodEvent(name, "Normal", "BackOff", text)
             yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_BACKOFF}")
     if plan.ending == DEADLINE_EXCEEDED and not is_terminal(pod):

@@ -3,13 +3,14 @@
 Each names the cause and a fix. See `pybernetes.contracts.forgiven`.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Final
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Container, Pod
 
 from .capabilities import NAMES
+from .env_files import value_of
 from .observed import ContainerRun
 
 KUBELET_VISIBLE_RUN_MIN: Final = timedelta(seconds=0.25)
@@ -79,4 +80,25 @@ def nested_image_volumes(declared: Sequence[str], mounted: Sequence[str]) -> Ite
                 f"On Kubernetes, the files in {path} would be lost at each restart: the image"
                 f" declares that path as a VOLUME, which covers the volume at"
                 f" {max(parents, key=len)}. Mount the volume at {path}."
+            )
+
+
+def env_file_faults(container: Container, files: Mapping[tuple[str, str], str]) -> Iterator[str]:
+    """Describe each missing env file or empty value with which a container starts anyway.
+
+    `files` has the texts, by volume and path, from which the container's variables were taken.
+    """
+    sources = (variable.value_from for variable in container.env if variable.value_from)
+    for ref in filter(None, (source.file_key_ref for source in sources)):
+        text = files.get((ref.volume_name, ref.path))
+        prefix = "On Kubernetes, the container would not start:"
+        if text is None and ref.optional:
+            yield (
+                f"{prefix} the env file {ref.path} must exist, although its fileKeyRef is optional."
+                " Let the init container create an empty file."
+            )
+        elif text is not None and not ref.optional and value_of(text, ref.key) == "":
+            yield (
+                f"{prefix} {ref.key} is empty in the env file {ref.path}, so it counts as missing."
+                " Set optional: true in its fileKeyRef."
             )

@@ -36,6 +36,8 @@ IN_PROGRESS = "PodResizeInProgress"
 CONDITIONS = (PENDING, IN_PROGRESS)
 DEFERRED = "Deferred"
 INFEASIBLE = "Infeasible"
+NO_CAPACITY = "Node didn't have enough capacity"
+"""Starts the description of a shortage that even an empty node would have."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +58,7 @@ class Resize:
     pending: tuple[str, str] | None = None
     """Reason and message of a deferred or infeasible resize."""
     resources: Mapping[str, ResourceRequirements] = field(default_factory=dict)
-    """The actual resources of each running container."""
+    """The actual resources of each running container, and of all during a shortage."""
     allocated: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """The allocated requests of containers whose resize is deferred."""
     error: str = ""
@@ -125,9 +127,10 @@ def is_pending(pod: Pod) -> bool:
 
 
 def is_deferred(pod: Pod) -> bool:
-    """Return whether the pod's status says that its resize waits for capacity."""
+    """Return whether the pod's status says that the node lacks resources for its resize."""
     return any(
-        condition.type == PENDING and condition.reason == DEFERRED
+        condition.type == PENDING
+        and (condition.reason == DEFERRED or condition.message.startswith(NO_CAPACITY))
         for condition in pod.status.conditions
     )
 
@@ -169,13 +172,7 @@ def resize(
         at_start = started_with.get(container.name, container.resources)
         actual[container.name] = from_status or at_start
     if shortage:
-        return Resize(
-            pending=(DEFERRED, shortage),
-            resources=actual,
-            allocated={
-                name: reported[name].allocated_resources for name in actual if name in reported
-            },
-        )
+        return _ungranted_resize(shortage, actual, reported)
     changes: list[Change] = []
     to_report: dict[str, ResourceRequirements] = {}
     infeasible: list[str] = []
@@ -200,6 +197,24 @@ def resize(
         )
         return Resize(pending=(INFEASIBLE, message), resources=to_report)
     return Resize(tuple(changes), resources=to_report)
+
+
+def _ungranted_resize(
+    shortage: str,
+    actual: Mapping[str, ResourceRequirements],
+    reported: Mapping[str, ContainerStatus],
+) -> Resize:
+    """Return a resize in which each container keeps what it has, even if it is not running."""
+    kept = {name: status.resources for name, status in reported.items() if status.resources}
+    return Resize(
+        pending=(INFEASIBLE if shortage.startswith(NO_CAPACITY) else DEFERRED, shortage),
+        resources={**kept, **actual},
+        allocated={
+            name: status.allocated_resources
+            for name, status in reported.items()
+            if status.container_id
+        },
+    )
 
 
 def memory_decrease_error(
@@ -242,6 +257,10 @@ def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]
     has_started = _changes_allocation(pod, desired)
     if has_started:
         yield "Normal", "ResizeStarted", _event_message(pod, "Pod resize started")
+    in_progress = new_conditions.get(IN_PROGRESS, PodCondition())
+    was_in_progress = old_conditions.get(IN_PROGRESS, PodCondition())
+    if in_progress.reason == "Error" and in_progress.message != was_in_progress.message:
+        yield "Warning", "ResizeError", _event_message(pod, "Pod resize error", in_progress.message)
     if IN_PROGRESS not in new_conditions and (has_started or IN_PROGRESS in old_conditions):
         yield "Normal", "ResizeCompleted", _event_message(pod, "Pod resize completed")
 

@@ -208,7 +208,7 @@ def test_sidecar_failing_its_startup_probe_is_stopped_and_blocks_later_ones() ->
     subject = pod(initContainers=[side, {"name": "a", "image": "i"}])
     health = {"side": Health(started=False, ready=False, failed=Kind.STARTUP)}
     [stop] = decide(inputs_of(subject, run("side"), health=health)).steps
-    message = "Init container side failed startup probe, will be restarted"
+    message = "Init container side failed startup probe"
     assert stop == StopContainer("side", 30, message)
 
 

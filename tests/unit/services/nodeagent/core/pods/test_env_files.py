@@ -21,6 +21,7 @@ two # three
 )
 def test_values_are_single_quoted(name: str, value: str | None) -> None:
     assert value_of(TEXT, name) == value
+    assert value_of(TEXT.replace("\n", "\r\n"), name) == value
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod, PodStatus
+from pybernetes.machinery.releases import parse
 from pybernetes.services.nodeagent.core.pods.admission import Host
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
@@ -199,6 +200,35 @@ def test_resize_is_deferred_if_the_node_lacks_capacity() -> None:
     assert [reason for _, reason, _ in resize_events(resizing_pod, pending.status)] == [
         "ResizeDeferred"
     ]
+
+
+def test_a_crashed_container_keeps_its_allocation_while_its_resize_is_deferred() -> None:
+    inputs = replace(inputs_of(under_allocated(), run(ended=True)), shortage=SHORTAGE)
+    [main] = status_of(inputs)["containerStatuses"]
+    assert main["allocatedResources"] == main["resources"]["requests"] == {"cpu": "100m"}
+
+
+@pytest.mark.parametrize(
+    ("version", "reason", "message"),
+    [
+        (
+            "1.35",
+            "Infeasible",
+            "Node didn't have enough capacity: cpu, requested: 200, capacity: 150",
+        ),
+        ("1.36", "Deferred", SHORTAGE),
+    ],
+)
+def test_a_resize_beyond_the_nodes_capacity_is_infeasible_before_1_36(
+    version: str, reason: str, message: str
+) -> None:
+    subject = under_allocated()
+    host = Host(allocatable={"cpu": 150, "pods": 1}, release=parse(version))
+    shortage = deferral_reason(subject, (), host, ())
+    tree = status_of(replace(inputs_of(subject, run()), shortage=shortage))
+    [condition] = [each for each in tree["conditions"] if each["type"] == "PodResizePending"]
+    assert (condition["reason"], condition["message"]) == (reason, message)
+    assert tree["containerStatuses"][0]["allocatedResources"] == {"cpu": "100m"}
 
 
 def growing(uid: str, **spec: Any) -> Pod:

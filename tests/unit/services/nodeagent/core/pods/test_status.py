@@ -57,7 +57,8 @@ def test_sidecar_exit_code_does_not_affect_the_phase() -> None:
 
 def test_waiting_reason_emits_its_events_once() -> None:
     pod = msgspec.convert(pod_tree(uid="u"), Pod)
-    plan = Plan(waiting={"main": ("ImagePullBackOff", "")})
+    message = 'Back-off pulling image "app": ErrImagePull: not found'
+    plan = Plan(waiting={"main": ("ImagePullBackOff", message)})
     assert [(each.type, each.reason, each.message) for each in events_of(pod, plan)] == [
         ("Normal", "BackOff", 'Back-off pulling image "app"'),
         ("Warning", "Failed", "Error: ImagePullBackOff"),
