@@ -33,6 +33,7 @@ from ..pods.plan import (
     StartContainer,
     Step,
     StopContainer,
+    UnprepareClaims,
 )
 from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
@@ -189,7 +190,7 @@ def _apply_step(
             return _with_run(observed, _as_exited(run, now, TERMINATED))
         case ResizeContainer(name, limits):
             return _with_run(observed, replace(observed.runs[name][-1], limits=limits))
-        case ReleaseNetwork():
+        case UnprepareClaims() | ReleaseNetwork():
             return observed
 
 
