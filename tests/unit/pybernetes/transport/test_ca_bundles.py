@@ -30,3 +30,14 @@ async def test_subscribers_are_notified_of_a_bundle_change_with_a_non_utf8_comme
         unfollow()
         following.cancel()
     assert (ca.pem, unfollowed.is_set()) == (f"# Z\ufffdrich\n{pem}", False)
+
+
+def test_a_damaged_or_missing_file_keeps_the_previous_cas(tmp_path):
+    make_ca(tmp_path)
+    file = tmp_path / "ca.crt"
+    pem = file.read_bytes()
+    bundle = ca_bundle(file)
+    file.write_bytes(pem[: len(pem) // 2])
+    assert bundle.newest() == pem
+    file.unlink()
+    assert bundle.newest() == pem
