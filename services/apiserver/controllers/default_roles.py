@@ -15,7 +15,7 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.tasks import TaskGroup
 
 from ..core import meta, trees
-from ..core.auth import default_roles
+from ..core.auth import default_roles, renamed_roles
 from ..core.auth.default_roles import GROUP, DefaultObject
 from ..core.served_resources import ServedResources
 from ..core.watching.entry import Entry
@@ -45,7 +45,11 @@ class DefaultRoles:
         caches: Caches,
         clock: Clock,
         ids: Ids,
+        *,
+        shares_store: bool,
     ) -> None:
+        """`shares_store` says that other API servers may use the store, perhaps older ones."""
+        self._shares_store = shares_store
         self._resources = resources
         self._registry = registry
         self._transactor = transactor
@@ -80,10 +84,12 @@ class DefaultRoles:
             await self._caches.catch_up()
 
     async def reconcile(self) -> None:
-        """Restore missing rules and subjects in the existing objects.
+        """Restore missing rules and subjects in the existing objects, and free former names.
 
         Kubernetes: `EnsureRBACPolicy`.
         """
+        if not self._shares_store:  # an older API server needs the role for the bindings to it
+            await self._delete_leftovers()
         for default_object in self._defaults:
             existing = self._cached_entry(default_object)
             if existing is None:
@@ -111,6 +117,25 @@ class DefaultRoles:
                 log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
             else:
                 log.info("reconciled a default RBAC object", name=name)
+
+    async def _delete_leftovers(self) -> None:
+        """Delete the roles that an older release has created under a name that is now former."""
+        for default_object in self._defaults:
+            name = renamed_roles.FORMER_NAMES.get(trees.name_of(default_object.tree))
+            if name is None or default_object.plural != "clusterroles":
+                continue
+            resource_type, _, _ = self._locate(default_object)
+            resource = resource_type.resource
+            stored = self._caches.of(resource).get(paths.key(resource, "", name))
+            if stored is None or not renamed_roles.is_leftover(stored.tree(), default_object.tree):
+                continue
+            options = {"preconditions": {"resourceVersion": str(stored.revision)}}
+            try:
+                await self._registry.delete_if_exists(resource_type, "", name, options)
+            except ApiError as error:
+                log.warning("cannot delete a renamed default role", name=name, why=error.message)
+            else:
+                log.info("deleted a renamed default role", name=name)
 
     def _stored_form(self, default_object: DefaultObject) -> tuple[Resource, Json]:
         """Return an object in its stored form; the defaults are already complete and canonical."""

@@ -78,7 +78,15 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
     served = base.served
     registry = base.system_registry
     caches = base.caches
-    roles = DefaultRoles(served, registry, base.transactor, caches, base.clock, base.ids)
+    roles = DefaultRoles(
+        served,
+        registry,
+        base.transactor,
+        caches,
+        base.clock,
+        base.ids,
+        shares_store=config.endpoint_reconciler_type == "lease",
+    )
     service_allocator = base.transactor.allocation  # assigns ClusterIPs and NodePorts
     repair = Repair(base.etcd, caches, service_allocator, bootstrap, base.clock)
 

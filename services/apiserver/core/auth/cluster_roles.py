@@ -60,8 +60,6 @@ system:aggregate-to-view > view
   read policy poddisruptionbudgets,poddisruptionbudgets/status
   read networking.k8s.io ingresses,ingresses/status,networkpolicies
   read resource.k8s.io resourceclaims,resourceclaims/status,resourceclaimtemplates
-system:aggregated-metrics-reader > view
-  read metrics.k8s.io nodes,pods
 system:auth-delegator
   create authentication.k8s.io tokenreviews
   create authorization.k8s.io subjectaccessreviews
@@ -188,6 +186,8 @@ system:persistent-volume-provisioner
   create,update,patch core,events.k8s.io events
 system:public-info-viewer
   get /healthz,/livez,/readyz,/version,/version/
+system:pybernetes-metrics-reader > view
+  read metrics.k8s.io nodes,pods
 system:pybernetes-state-metrics
   get /metrics/state
 system:pybernetes-gateway

@@ -21,6 +21,7 @@ from .. import trees
 from ..resource import Requester
 from .grants import ALL, Access, Grant, PathGrant, Verdict, path_covers
 from .grants import of_rules as grants_of_rules
+from .renamed_roles import CURRENT_NAMES, FORMER_NAMES
 
 ObjectKey = tuple[str, str]
 """Namespace and name; the namespace is empty for a ClusterRole or ClusterRoleBinding."""
@@ -97,9 +98,10 @@ class Policy:
             self._roles.pop(key, None)
         else:
             self._roles[key] = tuple(grants_of_rules(role.get("rules") or ()))
-        for binding_key in self._bindings_by_role.get(key, ()):
-            for subject_rules in self._rules_affected_by(self._bindings[binding_key]):
-                subject_rules.index = None
+        self._discard_indexes_of(key)
+        namespace, name = key
+        if not namespace and name in FORMER_NAMES:
+            self._discard_indexes_of(("", FORMER_NAMES[name]))
 
     def set_binding(self, key: ObjectKey, binding: Json | None) -> None:
         """Add or update a binding, or remove it if `binding` is None."""
@@ -141,17 +143,20 @@ class Policy:
     def grants(self, user: Requester, namespace: str) -> Iterator[Grant]:
         """Yield a user's grants in a namespace, or only the cluster-wide ones for ""."""
         for binding in self._bindings_of(user, namespace):
-            yield from self._roles.get(binding.role, ())
+            yield from self.grants_of(binding.role) or ()
 
     def grants_of(self, role: ObjectKey) -> tuple[Grant, ...] | None:
-        """Return a role's grants, or None if the role does not exist."""
+        """Return the grants of a binding to a role, or None if the role does not exist."""
+        namespace, name = role
+        if not namespace and name in CURRENT_NAMES and role not in self._roles:
+            role = ("", CURRENT_NAMES[name])
         return self._roles.get(role)
 
     def faults(self, user: Requester, namespace: str) -> list[str]:
         """Return an error for each missing role that the user is bound to."""
         messages = []
         for binding in self._bindings_of(user, namespace):
-            if binding.role not in self._roles:
+            if self.grants_of(binding.role) is None:
                 role_namespace, role_name = binding.role
                 kind = "role" if role_namespace else "clusterrole"
                 messages.append(f'{kind}.rbac.authorization.k8s.io "{role_name}" not found')
@@ -211,7 +216,7 @@ class Policy:
         subject_rules.paths.clear()
         for binding, subject in subject_rules.bindings.values():
             verdict = Verdict(allowed=True, reason=binding.reason(subject))
-            for grant in self._roles.get(binding.role, ()):
+            for grant in self.grants_of(binding.role) or ():
                 verbs = frozenset(grant.verbs)
                 if isinstance(grant, PathGrant):
                     subject_rules.paths += ((path, verbs, verdict) for path in grant.paths)
@@ -223,6 +228,11 @@ class Policy:
                         by_resource.setdefault(resource, []).append(rule)
         subject_rules.index = index
         return index
+
+    def _discard_indexes_of(self, role: ObjectKey) -> None:
+        for binding_key in self._bindings_by_role.get(role, ()):
+            for subject_rules in self._rules_affected_by(self._bindings[binding_key]):
+                subject_rules.index = None
 
     def _ensure_subject(self, subject: _Subject) -> dict[str, _SubjectRules]:
         """Return a subject's rules by namespace, adding the subject if it is new."""
