@@ -68,9 +68,9 @@ async def test_an_image_volume_that_cannot_be_pulled_holds_up_only_its_container
         volume = {"name": "v", "image": {"reference": "data:1"}}
         node.run("web", containers=[user, container("b", "")], volumes=[volume])
         await node.start("web")
-        waiting, running = node.pod("web").status.container_statuses
-        assert (waiting.state.waiting.reason, running.ready) == ("ErrImagePull", True)
         await node.watch_until(lambda: "BackOff" in dict(node.events("web")))
+        waiting, running = (await node.settled()).container_statuses
+        assert (waiting.state.waiting.reason, running.ready) == ("ImagePullBackOff", True)
         assert await node.messages("BackOff") == ['Back-off pulling image "data:1"']
         assert await node.messages("FailedSync") == []
 
