@@ -132,7 +132,14 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
             removed[step] = _all_fields(child_shape, old_value, nulls)
             continue
         if child_shape.is_open:
-            child_shape = resolved(child_shape, old_value, new_value)
+            open_shape = child_shape
+            child_shape = resolved(open_shape, old_value, new_value)
+            if child_shape is ATOMIC:
+                # An object that replaces another value brings its fields, and the reverse.
+                changed[step] = _all_fields(open_shape, new_value, nulls)
+                if (old_fields := _all_fields(open_shape, old_value, nulls)) is not LEAF:
+                    removed[step] = {key: it for key, it in old_fields.items() if key != SELF}
+                continue
         if child_shape is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
             changed[step] = LEAF
             continue

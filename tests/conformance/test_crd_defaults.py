@@ -1,4 +1,4 @@
-"""The defaults that kube-apiserver gives a custom resource when it reads it from its storage."""
+"""Defaults, nulls and ignored fields of custom resources, between a write and the next read."""
 
 from itertools import count
 from typing import Any, ClassVar
@@ -12,7 +12,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.resource import Resource
 from tests.support.api_session import APPLY, JSON_PATCH, ApiSession, names_of
 from tests.support.apiserver_process import ADMIN
-from tests.support.custom_resources import DEFINITIONS, GROUP, define, resource, version
+from tests.support.custom_resources import ANYTHING, DEFINITIONS, GROUP, define, resource, version
 from tests.support.waiting import until
 
 INTEGER = {"type": "integer"}
@@ -154,3 +154,40 @@ def test_selector_matches_a_later_default(api: ApiSession, kind: Kind) -> None:
     kind.redefine(version_with(status={**STATUS, "default": {"phase": "New"}}))
     until(lambda: api.get(kind.one)["status"], {"phase": "New"})
     assert names_of(api.get(f"{kind.path}?fieldSelector=status.phase=New")) == ["one"]
+
+
+def test_applied_null_of_an_untyped_field_is_dropped(api: ApiSession) -> None:
+    untyped = {"x-kubernetes-preserve-unknown-fields": True}
+    kind = Kind(api, version_with(values=untyped))
+    for _ in ("create", "update"):
+        applied = api.patch(f"{kind.one}?fieldManager=a", kind.manifest(values=None), APPLY)
+        assert "values" not in applied
+        assert api.get(kind.one) == applied
+
+
+def test_applied_null_in_the_metadata_of_a_template_is_invalid(api: ApiSession) -> None:
+    metadata = {"type": "object", "properties": {"labels": {"type": "object"}}}
+    kind = Kind(
+        api, version_with(template={"type": "object", "properties": {"metadata": metadata}})
+    )
+    manifest = kind.manifest(template={"metadata": {"labels": None}})
+    response = api.request("PATCH", f"{kind.one}?fieldManager=a", manifest, content_type=APPLY)
+    assert [cause[:2] for cause in response.causes] == [
+        ("template.metadata.labels", "FieldValueTypeInvalid")
+    ]
+
+
+def test_applied_null_in_the_metadata_of_an_embedded_resource_is_dropped(api: ApiSession) -> None:
+    kind = Kind(api, version_with(template={**ANYTHING, "x-kubernetes-embedded-resource": True}))
+    template = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}
+    sent = template | {"metadata": {"name": "a", "labels": None, "creationTimestamp": None}}
+    applied = api.patch(f"{kind.one}?fieldManager=a", kind.manifest(template=sent), APPLY)
+    assert applied["template"] == template
+
+
+def test_wrong_type_in_an_ignored_status_ends_field_tracking(api: ApiSession, kind: Kind) -> None:
+    mistyped = {"status": {"seen": "a"}}
+    dry_run = api.post(f"{kind.path}?dryRun=All", kind.manifest(**mistyped))
+    assert "managedFields" not in dry_run["metadata"]
+    assert "managedFields" in api.post(kind.path, kind.manifest(status={"seen": 1}))["metadata"]
+    assert "managedFields" not in api.patch(kind.one, mistyped)["metadata"]

@@ -79,19 +79,24 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     meta.match_request_name(metadata, name)
 
 
-def restore_nulls(pruned: Any, merged: Any) -> None:
+def restore_nulls(pruned: Json, merged: Json) -> None:
     """Copy the nulls that pruning removed from `merged` back into `pruned`.
 
-    An apply to a custom resource validates nulls, whereas other writes drop them.
+    An apply to a custom resource validates nulls, whereas other writes drop them. The object's own
+    metadata is not validated by the CRD's schema.
     """
+    _restore_nulls(pruned, trees.without(merged, "metadata"))
+
+
+def _restore_nulls(pruned: Any, merged: Any) -> None:
     if isinstance(pruned, list) and isinstance(merged, list):
         for pair in zip(pruned, merged, strict=True):
-            restore_nulls(*pair)
+            _restore_nulls(*pair)
     elif isinstance(pruned, dict) and isinstance(merged, dict):
         for key, value in merged.items():
-            if key != "metadata" and (value is None or key in pruned):
+            if value is None or key in pruned:
                 # `setdefault` restores a missing null. For other values, the call descends.
-                restore_nulls(pruned.setdefault(key, None), value)
+                _restore_nulls(pruned.setdefault(key, None), value)
 
 
 def schema_mismatch_error(config: Json, reason: str) -> Unexplained:

@@ -31,6 +31,7 @@ from pybernetes.schema.nulls import with_nulls
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, trees
+from ..core.custom.kind import CustomResource
 from ..core.rules import checks
 from ..core.writing import client_side, versions
 
@@ -60,6 +61,8 @@ class Ownership:
 
         Entries sent with the object are kept only for fields that this request does not set.
         """
+        if _discards_mistyped_value(served, new, old={}, subresource=""):
+            return []
         writer = Manager(manager_name, UPDATE, served.resource.api_version)
         ignored = self._ignored_fields(served, subresource="")
         try:
@@ -88,6 +91,8 @@ class Ownership:
             managers = entries.read(sent_entries) or managers
         if not managers:
             return []  # the object's fields are not tracked, and an update does not start that
+        if _discards_mistyped_value(served, new, old, subresource):
+            return []
         writer = Manager(manager_name, UPDATE, served.resource.api_version, subresource)
         try:
             managers = managed.updated(
@@ -242,6 +247,12 @@ def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None =
 
 def _without_times(managed_fields: list[Json]) -> list[Json]:
     return [trees.without(entry, "time") for entry in managed_fields]
+
+
+def _discards_mistyped_value(served: ResourceType, new: Json, old: Json, subresource: str) -> bool:
+    if not isinstance(served, CustomResource):
+        return False
+    return served.strategy.discards_mistyped_value(new, old, subresource)
 
 
 def _managed_fields_of(obj: Json) -> Any:

@@ -147,7 +147,9 @@ class Registry:
             warnings = request_warnings + self._preparer.warnings(served, new)
             with warn_on_error(warnings):
                 try:
-                    outcome = await self._store_new(new, served, stages, attributes, sent_version)
+                    outcome = await self._store_new(
+                        new, served, stages, attributes, sent_version, is_apply=is_apply
+                    )
                 except AlreadyExists:
                     if not generates_name:
                         raise
@@ -168,6 +170,7 @@ class Registry:
         stages: Stages,
         attributes: Attributes,
         sent_version: str | None,
+        is_apply: bool,
     ) -> Outcome:
         """Run validating admission and store the object.
 
@@ -190,7 +193,8 @@ class Registry:
             await stages.validate(attributes)
             if not attributes.dry_run:  # kube-apiserver checks it in its storage layer
                 meta.check_version_of_new(sent_version or "")
-            stored = await run_decision(partial(versions.to_storage, new, served))
+            convert = partial(versions.to_storage, new, served, is_coerced=not is_apply)
+            stored = await run_decision(convert)
             return await self._transactor.write(
                 versions.stored_as(served),
                 trees.namespace_of(new),

@@ -119,7 +119,7 @@ class Update:
         served = self._served
         old_version = trees.text_at(stored_old, "metadata.resourceVersion")
         if old_version in self._awaiting_conversion:  # an earlier call needed a conversion webhook
-            return self._store(self._awaiting_conversion[old_version])
+            return self._store(self._awaiting_conversion[old_version], stored_old)
         current = None if stored_old is None else versions.from_storage(stored_old, served)
         # This takes the result of mutating admission if that has run, and otherwise calls
         # `requested_object`.
@@ -151,16 +151,15 @@ class Update:
         # If `to_storage` needs a conversion webhook, it raises MissingInput, and this method is
         # called again after the webhook has responded. That call must convert the same object.
         self._awaiting_conversion[old_version] = new
-        decision = self._store(new)
+        decision = self._store(new, stored_old)
         del self._awaiting_conversion[old_version]
         return decision
 
-    def _store(self, new: Json) -> Store:
-        """Return the decision to store an object. Raises MissingInput."""
-        stored = versions.to_storage(new, self._served)
-        if self._is_scale:  # setting the replicas may have created their parents, without defaults
-            versions.apply_schema(stored, self._served)
-        return Store(stored)
+    def _store(self, new: Json, stored_old: Json | None) -> Decision:
+        """Decide to store an object, unless it is stored just so. Raises MissingInput."""
+        is_coerced = not self._is_scale and self._change.managed_fields is None
+        stored = versions.to_storage(new, self._served, is_coerced=is_coerced)
+        return Leave() if versions.is_stored_as(stored, stored_old, self._served) else Store(stored)
 
     def _decide_in_served_version(self, old: Json | None, new: Json) -> Decision:
         """Check the preconditions, validate and decide, all in the client's API version."""

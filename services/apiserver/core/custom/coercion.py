@@ -3,15 +3,18 @@
 Kubernetes calls this coercion. Unknown fields are pruned and reported, and nulls in non-nullable
 fields are dropped. The metadata of embedded resources is normalized, then defaults are applied.
 
-For speed, a schema is compiled on first use to a closure, its *handler*. If values of a schema need
-no work, as with strings and numbers, the handler is None. Field paths are built only for
+For speed, a schema is compiled on first use to a closure, its *handler*, which is called only for
+objects and lists. If they need no work, the handler is None. Field paths are built only for
 violations, while the recursion unwinds.
+
+An object or a list where the schema expects another type is left to validation, but all its fields
+are unknown.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/{pruning,
 defaulting,objectmeta}.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import orjson
@@ -29,6 +32,7 @@ IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
 """The fields that every object has, regardless of its schema."""
 
 _SCALARS: Final = frozenset({"string", "integer", "number", "boolean"})
+_CONTAINERS: Final = frozenset({dict, list})
 _NOT_IN_PROPERTIES: Final = object()
 
 
@@ -48,6 +52,8 @@ class Violation:
     path: str
     message: str = ""
     value: Any = None
+    is_of_embedded: bool = False
+    """Whether it concerns an embedded resource's identity, which Kubernetes checks separately."""
 
     @property
     def is_unknown_field(self) -> bool:
@@ -63,9 +69,9 @@ Factory = Callable[[], Any]
 
 def compile_schema(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | None:
     """Compile a schema to a coercion function, or return None if no value needs coercion."""
-    if _is_scalar(schema):
-        return None
     preserves_unknown = bool(schema.get(PRESERVE_UNKNOWN_FIELDS))
+    if _is_scalar(schema):
+        return None if preserves_unknown else _prune_all
     items = schema.get("items")
     has_members = schema.get("properties") or schema.get("additionalProperties") is not None
     if schema.get("type") == "array" or (isinstance(items, dict) and not has_members):
@@ -82,7 +88,7 @@ def _compile_lazily(
 ) -> Coerce | None:
     """Return a stub that compiles a property's schema on first use and replaces itself."""
     if _is_scalar(schema):
-        return None
+        return compile_schema(schema, mode)
 
     def coerce(value: Any, violations: list[Violation]) -> None:
         handler = handlers[name] = compile_schema(schema, mode)
@@ -105,9 +111,12 @@ def _fills_null(schema: Any) -> bool:
     )
 
 
-def _prefix_paths(violations: list[Violation], start: int, part: str) -> None:
+def _prefix_paths(
+    violations: list[Violation], start: int, step: str, *, is_map_key: bool = False
+) -> None:
     """Put a field name or index in front of the paths of the violations from `start` on."""
     for violation in violations[start:]:
+        part = f"[{step}]" if is_map_key and violation.is_of_embedded else step
         separator = "." if violation.path and violation.path[0] != "[" else ""
         violation.path = f"{part}{separator}{violation.path}"
 
@@ -137,7 +146,9 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
 
     def coerce(tree: Any, violations: list[Violation]) -> None:
         if tree.__class__ is not dict:
-            return  # validation rejects it
+            if not preserves_unknown:
+                _prune_all(tree, violations)
+            return
         dropped: list[str] | None = None  # rarely needed, so it is allocated on demand
         for key, value in tree.items():
             handler: Any = handlers.get(key, _NOT_IN_PROPERTIES)
@@ -153,7 +164,7 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
                 if dropped is None:
                     dropped = []
                 dropped.append(key)
-            elif handler is not None:
+            elif value.__class__ in _CONTAINERS and handler is not None:
                 first_new = len(violations)
                 handler(value, violations)
                 if len(violations) != first_new:
@@ -162,7 +173,7 @@ def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_roo
             for key in dropped:
                 del tree[key]
         if is_embedded:
-            _coerce_identity(tree, violations, mode)
+            violations += _coerce_identity(tree, mode)
         for key, make_default in defaults_to_fill:
             # An explicit null stays in a nullable field.
             if tree.get(key) is None and (key not in tree or key not in nullable):
@@ -189,10 +200,9 @@ def _compile_additional_fields(
         # prunes all fields of the objects in it.
 
         def coerce_untyped(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
-            if not preserves_unknown:
-                first_new = len(violations)
-                _prune_all(value, violations)
-                _prefix_paths(violations, first_new, key)
+            first_new = len(violations)
+            _prune_all(value, violations)
+            _prefix_paths(violations, first_new, key)
             return True
 
         return coerce_untyped
@@ -205,11 +215,11 @@ def _compile_additional_fields(
             if make_default is not None and not is_nullable and mode.fills_defaults:
                 tree[key] = make_default()
             return is_nullable or make_default is not None
-        if value_handler is not None:
+        if value.__class__ in _CONTAINERS and value_handler is not None:
             first_new = len(violations)
             value_handler(value, violations)
             if len(violations) != first_new:
-                _prefix_paths(violations, first_new, key)
+                _prefix_paths(violations, first_new, key, is_map_key=True)
         return True
 
     return coerce_typed
@@ -236,13 +246,11 @@ def _compile_list(
     make_default = None
     if item_schema is not None and mode.fills_defaults and _fills_null(item_schema):
         make_default = _default_factory(item_schema, mode)
-    if item_schema is not None and item_handler is None and make_default is None:
+    if preserves_unknown and item_handler is None and make_default is None:
         return None
 
     def coerce(value: Any, violations: list[Violation]) -> None:
-        if value.__class__ is not list:
-            return  # validation rejects it
-        if item_schema is None:
+        if value.__class__ is not list or item_schema is None:
             if not preserves_unknown:
                 _prune_all(value, violations)
             return
@@ -250,7 +258,7 @@ def _compile_list(
             if item is None:
                 if make_default is not None:
                     value[index] = make_default()
-            elif item_handler is not None:
+            elif item.__class__ in _CONTAINERS and item_handler is not None:
                 first_new = len(violations)
                 item_handler(item, violations)
                 if len(violations) != first_new:
@@ -281,14 +289,14 @@ def _default_factory(schema: Json, mode: Mode) -> Factory | None:
     return make
 
 
-def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> None:
+def _coerce_identity(tree: Json, mode: Mode) -> Iterator[Violation]:
     """Normalize the apiVersion, kind and metadata of an embedded resource."""
     for key in ("apiVersion", "kind"):
         if key in tree and tree[key].__class__ is not str:
             if mode.is_lenient:
                 del tree[key]
             else:
-                violations.append(Violation(key, "must be a string", tree[key]))
+                yield Violation(key, "must be a string", tree[key], is_of_embedded=True)
     if "metadata" not in tree:
         return
     metadata = tree["metadata"]
@@ -300,12 +308,12 @@ def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> Non
         return
     for problem in normalise(scheme.load().types["meta.v1.ObjectMeta"], metadata):
         if problem.code == "unknown":
-            violations.append(Violation(f"metadata.{problem.path}"))
+            yield Violation(f"metadata.{problem.path}", is_of_embedded=True)
         elif mode.is_lenient:
             top_level_field = problem.path.partition(".")[0].partition("[")[0]
             metadata.pop(top_level_field, None)
         else:
-            violations.append(Violation("metadata", problem.message, original))
+            yield Violation("metadata", problem.message, original, is_of_embedded=True)
             return
 
 

@@ -97,15 +97,20 @@ def _subresources(resource: Resource, version: Version) -> dict[str, Subresource
     return subresources
 
 
-def to_storage(obj: Json, served: CustomResource) -> Json:
+def to_storage(obj: Json, served: CustomResource, *, is_coerced: bool = True) -> Json:
     """Convert an object to the storage version and apply that version's defaults.
 
+    `is_coerced` says that the object is pruned and defaulted by the served version's schema.
     Raises Unconverted.
     """
     versions = served.definition.objects
     converted = versions.converted(obj, served.storage.api_version)
-    if not versions.differ_only_in_name(served.resource.version, served.storage.version):
+    is_same_schema = versions.differ_only_in_name(served.resource.version, served.storage.version)
+    if not (is_coerced and is_same_schema):
+        has_status = "status" in converted
         versions.prune_and_default(converted)
+        if not has_status:  # reads supply it
+            converted.pop("status", None)
     return converted
 
 

@@ -13,6 +13,7 @@ import orjson
 
 from pybernetes.machinery import names
 from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.json_values import without_nulls
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import meta
@@ -144,7 +145,7 @@ def _check_embedded(value: Any, path: str, causes: list[Cause]) -> None:
         elif detail := find_error(value[key]):
             causes.append(checks.invalid(f"{prefix}{key}", value[key], detail))
     if value.get("metadata").__class__ is dict:
-        causes += _validate_metadata(value["metadata"], prefix)
+        causes += _validate_metadata(without_nulls(value["metadata"]), prefix)  # an apply has them
 
 
 def _api_version_error(version: str) -> str:

@@ -190,8 +190,9 @@ def _metadata_message(problem: Problem) -> str:
 
 def _as_problems(violations: list[Violation]) -> list[Problem]:
     """Convert violations to problems, with the unknown fields first, in sorted order."""
-    unknown = sorted(violation.path for violation in violations if violation.is_unknown_field)
-    problems = [Problem(path, "unknown", f'unknown field "{path}"') for path in unknown]
+    unknown = [violation for violation in violations if violation.is_unknown_field]
+    unknown.sort(key=lambda violation: (violation.is_of_embedded, violation.path))
+    problems = [Problem(each.path, "unknown", f'unknown field "{each.path}"') for each in unknown]
     for violation in violations:
         if not violation.is_unknown_field:
             problems.append(Problem(violation.path, "format", coercion.format_violation(violation)))

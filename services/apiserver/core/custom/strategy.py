@@ -7,6 +7,7 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/custo
 """
 
 from collections.abc import Mapping
+from typing import Final
 
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
@@ -19,6 +20,9 @@ from ..resource import OBJECT_METADATA, Context, Strategy, selectable
 from ..rules.checks import Causes
 from . import scaling
 from .definition import Version
+
+DUPLICATE_ENTRIES: Final = "duplicate entries for key"
+"""The only fault of an apply configuration that other writes may have."""
 
 
 class CustomStrategy(Strategy):
@@ -75,6 +79,23 @@ class CustomStrategy(Strategy):
         if not equal(before, after):
             generation += 1
         trees.ensure(new, "metadata")["generation"] = generation
+
+    def discards_mistyped_value(self, new: Json, old: Json, subresource: str) -> bool:
+        """Return whether a value that this endpoint ignores has the wrong type.
+
+        It is never validated, but Kubernetes' field manager fails on it. Differs: that also fails
+        on the wrong types that validation lets pass.
+        """
+        if not self.has_status:
+            return False
+        is_status = subresource == "status"
+        discarded = {
+            key: value
+            for key, value in new.items()
+            if (key == "status") != is_status and key != "metadata" and value != old.get(key)
+        }
+        faults = self._type.handling.faults(discarded) if discarded else ()
+        return any(DUPLICATE_ENTRIES not in fault for fault in faults)
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate against the schema and the scale paths."""

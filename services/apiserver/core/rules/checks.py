@@ -87,7 +87,8 @@ def at_most_bytes(field: str, value: str, bytes_max: int) -> Causes:
 
 def too_many(field: str, item_count: int, items_max: int) -> Cause:
     """Return `Too many: 7: must have at most 3 items`."""
-    message = f"Too many: {item_count}: must have at most {items_max} items"
+    noun = "item" if items_max == 1 else "items"
+    message = f"Too many: {item_count}: must have at most {items_max} {noun}"
     return Cause(field, "FieldValueTooMany", message)
 
 

@@ -24,10 +24,14 @@ def stored_as(served: ResourceType) -> Resource:
     return convert.storage_of(served.resource)
 
 
-def to_storage(obj: Json, served: ResourceType) -> Json:
-    """Convert an object to its storage version."""
+def to_storage(obj: Json, served: ResourceType, *, is_coerced: bool = True) -> Json:
+    """Convert an object to its storage version.
+
+    After an apply, a custom resource is not `is_coerced`: it may have nulls that reads must drop.
+    Nor is it after scaling, which may create the parents of the replicas without their defaults.
+    """
     if isinstance(served, CustomResource):
-        return kind.to_storage(obj, served)
+        return kind.to_storage(obj, served, is_coerced=is_coerced)
     return convert.to_storage(obj, served.resource)
 
 
@@ -43,10 +47,9 @@ def restored(stored: Json, served: ResourceType) -> Json:
     return served.definition.restored(stored) if isinstance(served, CustomResource) else stored
 
 
-def apply_schema(stored: Json, served: ResourceType) -> None:
-    """Prune and default, in place, a custom resource that is about to be stored."""
-    if isinstance(served, CustomResource):
-        served.definition.objects.prune_and_default(stored)
+def is_stored_as(new: Json, stored: Json | None, served: ResourceType) -> bool:
+    """Return whether `to_storage` has undone all that a write changed in a custom resource."""
+    return isinstance(served, CustomResource) and equal(new, stored)
 
 
 def needs_migration(stored: Json | None, served: ResourceType) -> bool:

@@ -122,6 +122,12 @@ def test_embedded_resource_metadata_is_pruned_as_object_meta() -> None:
     assert messages == ['unknown field "spec.pod.metadata.x"']
 
 
+def test_unknown_metadata_of_an_embedded_resource_is_reported_last_and_by_map_key() -> None:
+    structural = schema(a={**OBJECT, "additionalProperties": EMBEDDED})
+    _, messages = normalised(structural, a={"k": {"metadata": {"x": 1}}}, z=1)
+    assert messages == ['unknown field "spec.z"', 'unknown field "spec.a[k].metadata.x"']
+
+
 def test_embedded_resource_needs_valid_api_version_kind_and_metadata() -> None:
     structural = schema(pod=EMBEDDED)
     assert causes(structural, pod={"kind": "a b", "metadata": {"labels": {"a b": ""}}})[0] == (
@@ -190,7 +196,7 @@ def test_malformed_embedded_metadata_is_rejected_unless_stored() -> None:
         (
             {"type": "array", "items": INTEGER, "maxItems": 1},
             [1, 2],
-            "Too many: 2: must have at most 1 items",
+            "Too many: 2: must have at most 1 item",
         ),
         (
             {"type": "array", "items": INTEGER, "minItems": 1},
@@ -323,6 +329,15 @@ def test_field_ownership_follows_list_and_map_types() -> None:
     }
 
 
+def test_untyped_object_that_becomes_a_number_loses_its_fields() -> None:
+    shape = schema(a=PRESERVED).shape
+    number, fields = obj(a=1), obj(a={"b": 1})
+    differences = apply.compare(shape, fields, number)
+    assert differences.changed == {"f:spec": {"f:a": {}}}
+    assert differences.removed == {"f:spec": {"f:a": {"f:b": {}}}}
+    assert apply.compare(shape, number, fields).changed == {"f:spec": {"f:a": {".": {}, "f:b": {}}}}
+
+
 def test_apply_configuration_must_match_the_schema() -> None:
     structural = schema(
         a=INTEGER, any={"type": "object", "x-kubernetes-preserve-unknown-fields": True}
@@ -384,9 +399,14 @@ MAP = {**SET, "items": OBJECT, "x-kubernetes-list-type": "map", "x-kubernetes-li
         (
             {**OBJECT, **PRESERVED, "additionalProperties": True},
             {"b": {"c": 1}},
-            {"b": {"c": 1}},
-            "",
+            {"b": {}},
+            "b.c",
         ),
+        (STRING, {"b": 1}, {}, "b"),
+        ({**STRING, **PRESERVED}, {"b": 1}, {"b": 1}, ""),
+        ({**ARRAY, "items": STRING}, {"b": 1}, {}, "b"),
+        ({**OBJECT, "properties": {"b": OBJECT}}, {"b": [{"c": 1}]}, {"b": [{}]}, "b[0].c"),
+        ({**OBJECT, "additionalProperties": STRING}, {"b": {"c": 1}}, {"b": {}}, "b.c"),
         ({**OBJECT, "additionalProperties": OBJECT}, {"b": {"c": 1, "d": 1}}, {"b": {}}, "b.c b.d"),
         ({**ARRAY, "items": {**STRING, "default": "b"}}, [None], ["b"], ""),
         ({**ARRAY, "items": OBJECT}, [None], [None], ""),
