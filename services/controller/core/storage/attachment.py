@@ -69,7 +69,7 @@ def _attach(
     pod_by_node: dict[str, Pod],
     attachments_by_name: dict[str, VolumeAttachment],
 ) -> Iterator[Action]:
-    """Create the missing VolumeAttachments, as far as the PV's access modes allow.
+    """Create the missing VolumeAttachments, as far as the PV's access modes allow; report errors.
 
     Kubernetes: `attachDesiredVolumes`, `reportMultiAttachError`.
     """
@@ -79,7 +79,11 @@ def _attach(
     is_attached = bool(attachments_by_name)
     for node_name, pod in sorted(pod_by_node.items()):
         attachment_name = name_of(csi.volume_handle, csi.driver, node_name)
-        if attachment_name in attachments_by_name:
+        if (existing := attachments_by_name.get(attachment_name)) is not None:
+            error = existing.status.attach_error
+            if error is not None and not existing.status.attached:
+                text = f'AttachVolume.Attach failed for volume "{pv_name}" : {error.message}'
+                yield RecordEvent(pod, "Warning", "FailedAttachVolume", text)
             continue
         if is_attached and not _MULTI_NODE_MODES.intersection(volume.spec.access_modes):
             text = (

@@ -12,7 +12,12 @@ from pybernetes.api.core_v1 import (
     PersistentVolumeStatus,
     Pod,
 )
-from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
+from pybernetes.api.storage_v1 import (
+    CSIDriver,
+    VolumeAttachment,
+    VolumeAttachmentStatus,
+    VolumeError,
+)
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
@@ -162,3 +167,14 @@ def test_csi_volume_is_attached_only_to_nodes_that_use_it() -> None:
     driver = msgspec.convert({"spec": {"attachRequired": False}}, CSIDriver)
     assert actions(pods=(consumer,), driver=driver) == []
     assert actions(attached("a"), pods=(consumer,), driver=driver) == [Delete(attached("a"))]
+
+
+def test_attachers_error_is_an_event_of_the_pod() -> None:
+    disk = msgspec.structs.replace(volume(csi=DISK), status=PersistentVolumeStatus(phase="Bound"))
+    status = VolumeAttachmentStatus(attach_error=VolumeError(message="node is full"))
+    failed = msgspec.structs.replace(attached("a"), status=status)
+    consumer = pod(node="a")
+    observed = attachment.Observed(disk, datetime.now(UTC), (consumer,), (failed,))
+    text = 'AttachVolume.Attach failed for volume "pv" : node is full'
+    expected = RecordEvent(consumer, "Warning", "FailedAttachVolume", text)
+    assert list(attachment.reconcile(observed)) == [expected]
