@@ -28,7 +28,7 @@ from .raw import TIMEOUT_S as TIMEOUT_S
 from .raw import JsonEvent as JsonEvent
 from .raw import JsonPatch as JsonPatch
 from .raw import PatchType as PatchType
-from .raw import RawObjects, selection_of
+from .raw import RawObjects, encode_object, selection_of
 
 DECODED_AT_ONCE = 500
 """A list call yields to the event loop after decoding this many objects."""
@@ -181,6 +181,7 @@ class ObjectsClient(RawObjects):
         Raises Conflict if `obj` has a resourceVersion that is not the current one.
         """
         metadata = obj["metadata"]
+        body = _request_body(kind, obj, subresource=subresource)
         response = await self._calls.update(
             pb.UpdateRequest(
                 ref=ref(
@@ -189,7 +190,7 @@ class ObjectsClient(RawObjects):
                     metadata["name"],
                     subresource,
                 ),
-                object=orjson.dumps(_request_body(kind, obj, subresource=subresource)),
+                object=encode_object(kind.resource, body),
                 options=self._write_options,
             )
         )

@@ -16,6 +16,7 @@ import orjson
 
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.component.stale_watches import Watches
+from pybernetes.formats import go_marshal
 from pybernetes.machinery.api_versions import rank
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
@@ -326,7 +327,7 @@ class RawObjects:
         return await self._calls.create(
             pb.CreateRequest(
                 ref=ref(resource, namespace, name, subresource),
-                object=orjson.dumps(obj),
+                object=encode_object(resource, obj),
                 options=self._write_options,
             )
         )
@@ -350,6 +351,13 @@ class RawObjects:
                 force=force,
             )
         )
+
+
+def encode_object(resource: Resource, obj: Json) -> bytes:
+    """Return an object's JSON, escaped as Go's if the API server keeps the bytes of a part."""
+    encoded = orjson.dumps(obj)
+    has_opaque_json = resource.group == "resource.k8s.io" or resource.kind == "ControllerRevision"
+    return go_marshal.escape(encoded) if has_opaque_json else encoded
 
 
 def _parse_json(encoded: bytes) -> Json:

@@ -16,7 +16,7 @@ def equal(left: Any, right: Any) -> bool:
         return True
     if left != right:
         return False
-    if left.__class__ is not dict and left.__class__ is not list:
+    if not isinstance(left, (dict, list)):
         return (left.__class__ is bool) is (right.__class__ is bool)
     # The values are `==`, so their JSON can differ only as `1`, `1.0` and `true` do. With the
     # numbers removed, only a boolean in place of a number still shows. Encoding is many times

@@ -18,6 +18,7 @@ import orjson
 
 from pybernetes.machinery.resource import Json
 
+from . import opaque
 from .types import Field, Type
 
 _NULL_WHEN_ZERO: Final = ("time", "microtime", "raw")
@@ -56,11 +57,11 @@ def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
         return raw
     # The fast way is a round trip through `_null_adding_struct`. It cannot turn the empty lists of
     # a stored object into nulls.
-    if not is_stored or b":[]" not in raw:
+    if not is_stored or b":[]" not in raw or type_.group == _GROUP_STORED_AS_JSON:
         with suppress(msgspec.ValidationError):  # a stored object that does not fit the schema
             encoded = _ENCODER.encode(_decoder(type_).decode(raw))
             return raw if len(encoded) == len(raw) else encoded  # the same length: no null added
-    return orjson.dumps(_copy_with_nulls(type_, orjson.loads(raw), is_stored))
+    return opaque.dumps(_copy_with_nulls(type_, opaque.loads(type_, raw), is_stored))
 
 
 def has_nulls(type_: Type) -> bool:

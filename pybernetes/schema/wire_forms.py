@@ -31,6 +31,7 @@ from pybernetes.machinery import durations, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import memoized
 
+from . import opaque
 from .types import Type
 from .wire_parts import (
     BYTES,
@@ -47,6 +48,7 @@ from .wire_parts import (
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
 _INT32_RANGE: Final = 1 << 32
+_FIELD_SET: Final = "meta.v1.FieldsV1"
 
 _Encode = Callable[[Any], bytes]
 _Decode = Callable[[bytes], Any]
@@ -88,8 +90,10 @@ def _encode_duration(text: str) -> bytes:
     return b"\x08" + varint(durations.parse(text))
 
 
-def _encode_raw(value: Any) -> bytes:
-    return b"\x0a" + delimited(orjson.dumps(value))
+def _raw_encoder(type_: Type, _encoder: _EncodeType) -> _Encode:
+    # Field sets are half of most objects, and are written in the quickest way.
+    text_of = orjson.dumps if type_.name == _FIELD_SET else opaque.text_of
+    return lambda value: b"\x0a" + delimited(text_of(value))
 
 
 def _encode_strings(values: list[str]) -> bytes:
@@ -145,14 +149,22 @@ def _decode_duration(raw: bytes) -> str:
     return durations.format(signed(_varint_field(parts(raw), 1)))
 
 
-def _decode_raw(raw: bytes) -> Any:
-    inner = parts(raw).get(1, b"")
-    if not isinstance(inner, bytes):
-        raise WireError("proto: wrong wireType = 0 for field Raw")
-    try:
-        return orjson.loads(inner) if inner else None
-    except orjson.JSONDecodeError as error:
-        raise WireError(f"json parse error: {error}") from None
+def _raw_decoder(type_: Type, _decode_nested: _DecodeNested) -> _Decode:
+    keeps_text = type_.name == opaque.TYPE_NAME
+
+    def run(raw: bytes) -> Any:
+        text = parts(raw).get(1, b"")
+        if not isinstance(text, bytes):
+            raise WireError("proto: wrong wireType = 0 for field Raw")
+        try:
+            value = orjson.loads(text) if text else None
+        except orjson.JSONDecodeError as error:
+            raise WireError(f"json parse error: {error}") from None
+        if keeps_text and isinstance(value, dict):
+            return opaque.Opaque(value, text.strip())
+        return value
+
+    return run
 
 
 def _decode_strings(raw: bytes) -> list[str]:
@@ -262,7 +274,7 @@ FORM_ENCODER_FACTORIES: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode
     "duration": _plain_encoder(_encode_duration),
     "intorstring": _plain_encoder(_encode_int_or_string),
     "strings": _plain_encoder(_encode_strings),
-    "raw": _plain_encoder(_encode_raw),
+    "raw": _raw_encoder,
     "schema_or_bool": _schema_encoder,
     "schema_or_array": _schema_encoder,
     "schema_or_strings": _schema_encoder,
@@ -276,7 +288,7 @@ FORM_DECODER_FACTORIES: Final[Mapping[str, Callable[[Type, _DecodeNested], _Deco
     "duration": _plain_decoder(_decode_duration),
     "intorstring": _plain_decoder(memoized(_decode_int_or_string)),
     "strings": _plain_decoder(_decode_strings),
-    "raw": _plain_decoder(_decode_raw),
+    "raw": _raw_decoder,
     "schema_or_bool": _schema_decoder,
     "schema_or_array": _schema_decoder,
     "schema_or_strings": _schema_decoder,

@@ -15,6 +15,7 @@ from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.cached import cached_property
+from pybernetes.schema import opaque_patches
 from pybernetes.tasks import TaskGroup
 
 from ..core import request_notes, trees
@@ -169,8 +170,8 @@ class MutatingWebhooks(_Webhooks):
         sent_tree = calls.converter.with_nulls(sent_tree, attributes.subresource, hook_resource)
         try:
             patched = apply_json_patch(sent_tree, verdict.patch)
-            tree: Json = orjson.loads(orjson.dumps(patched))  # a deep copy
             schema = calls.converter.type_of(hook_resource, attributes.subresource)
+            tree: Json = opaque_patches.copy_of_patched(schema, patched)
             tree = normalised(tree, schema, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise internal_error(error.message) from None

@@ -106,10 +106,9 @@ class Handler:
         auditor: "Auditor | None" = None,
         flow_control: FlowControl | None = None,
         *,
-        body_hides_query: bool = False,
+        is_strict: bool = False,
     ) -> None:
-        """With `body_hides_query`, a DELETE that has a body ignores the options in its query."""
-        self._body_hides_query = body_hides_query
+        self._is_strict = is_strict
         self._operations = operations
         self._documents = documents
         self._openid = openid
@@ -337,7 +336,7 @@ class Handler:
         written = await self._operations.create(
             target,
             await request.read(),
-            request_options.write_options(request),
+            request_options.write_options(request, self._is_strict),
             user,
             request_options.media_type(request),
             needs_name=True,
@@ -350,7 +349,7 @@ class Handler:
         written = await self._operations.update(
             target,
             await request.read(),
-            request_options.write_options(request),
+            request_options.write_options(request, self._is_strict),
             request_options.media_type(request),
             needs_name=True,
         )
@@ -365,7 +364,7 @@ class Handler:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         patch = PatchRequest(type_of_patch, await request.read())
         written = await self._operations.patch(
-            target, patch, request_options.write_options(request)
+            target, patch, request_options.write_options(request, self._is_strict)
         )
         return _write_response(renderer, written)
 
@@ -391,7 +390,7 @@ class Handler:
 
     def _delete_query(self, request: Request, body: bytes) -> tuple[bool, Json]:
         """Return whether a DELETE's query asks for a dry run, and its other DeleteOptions."""
-        if body and self._body_hides_query:
+        if body and self._is_strict:  # Kubernetes then ignores the query
             return False, {}
         return request_options.is_dry_run(request), request_options.delete_options_of(request.query)
 

@@ -11,15 +11,16 @@ entries, and a `Delivery` is a watch event whose encodings all watchers share.
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import datetime
+from functools import partial
 
 import msgspec
 import orjson
 
-from pybernetes.formats import yaml_values
+from pybernetes.formats import go_marshal, json_parts, yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.cached import cached_property
-from pybernetes.schema import nulls, scheme, wire
+from pybernetes.schema import nulls, opaque, scheme, wire
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, table, trees
@@ -46,8 +47,6 @@ YAML_BATCH_SIZE = 8
 
 _META_GROUP = "meta.k8s.io"
 _SCALE_STRATEGY = Scales()
-_MEMBER_SPLITTER = msgspec.json.Decoder(dict[str, msgspec.Raw])
-"""Splits a JSON object into its members without parsing them."""
 
 
 class Renderer:
@@ -87,7 +86,7 @@ class Renderer:
             return response(raw, self._form, status)
         if not self._form.convert:
             return response(self._with_nulls(raw), self._form, status)
-        obj: Json = orjson.loads(raw)
+        obj: Json = opaque.loads(self._served.type, raw)
         if self._form.convert == TABLE:
             metadata = {"resourceVersion": trees.text_at(obj, "metadata.resourceVersion")}
             return self._response_of(self._table([obj], metadata), status)
@@ -120,8 +119,10 @@ class Renderer:
 
     async def _list_table(self, list_result: Listed) -> Json:
         # A CRD's printer columns may show any field, even managedFields.
-        is_custom = isinstance(self._served, CustomResource)
-        parse = orjson.loads if is_custom else _parse_except_managed_fields
+        needs_all = isinstance(self._served, CustomResource) or self._include_object == "Object"
+        parse: Callable[[bytes], Json] = _parse_except_managed_fields
+        if needs_all:
+            parse = partial(opaque.loads, self._served.type)
         # Start with a Table that has only the column definitions, and add each segment's rows.
         list_table = self._table([], list_result.metadata)
         async for raw_objects in self._json_by_segment(list_result):
@@ -136,7 +137,7 @@ class Renderer:
         items: list[Json] = []
         async for raw_objects in self._json_by_segment(list_result):
             items += [
-                self._partial_object(_unparsed(_MEMBER_SPLITTER.decode(raw)["metadata"]))
+                self._partial_object(_unparsed(json_parts.members(raw)["metadata"]))
                 for raw in raw_objects
             ]
         return {
@@ -235,7 +236,8 @@ class Renderer:
         )
         if self._include_object == "Object":
             for row in rendered["rows"]:
-                row["object"] = orjson.Fragment(self._with_nulls(orjson.dumps(row["object"])))
+                raw = self._with_nulls(opaque.dumps(row["object"]))
+                row["object"] = orjson.Fragment(go_marshal.escape(raw))
         rendered["apiVersion"] = f"{_META_GROUP}/{self._form.version}"
         return rendered
 
@@ -243,16 +245,16 @@ class Renderer:
         return response(orjson.dumps(tree), self._form, status)
 
     def _tree_of(self, entry: Entry) -> Json:
-        tree: Json = orjson.loads(versions.json_of(entry, self._served))
+        tree: Json = opaque.loads(self._served.type, versions.json_of(entry, self._served))
         return tree
 
 
 def _parse_except_managed_fields(raw: bytes) -> Json:
     """Parse an object, leaving managedFields as raw JSON: they are half of its bytes."""
-    members = _MEMBER_SPLITTER.decode(raw)
+    members = json_parts.members(raw)
     metadata = {
         name: _unparsed(member) if name == "managedFields" else orjson.loads(memoryview(member))
-        for name, member in _MEMBER_SPLITTER.decode(members["metadata"]).items()
+        for name, member in json_parts.members(members["metadata"]).items()
     }
     return {
         name: metadata if name == "metadata" else orjson.loads(memoryview(member))
@@ -332,13 +334,13 @@ def response(raw: bytes, form: Form, status: int = 200) -> Response:
     """
     match form.media_type:
         case protobuf.MEDIA_TYPE:
-            body = protobuf.encode(orjson.loads(raw))
+            body = protobuf.encode_json(raw)
             if body is not None:
                 return Response(status, body, PROTOBUF_TYPE)
         case decode.YAML_TYPE:
             return Response(status, f"{_to_yaml(orjson.loads(raw))}\n".encode(), decode.YAML_TYPE)
     if form.is_pretty and len(raw) <= PRETTY_BYTES_MAX:
-        raw = orjson.dumps(orjson.loads(raw), option=orjson.OPT_INDENT_2)
+        raw = msgspec.json.format(raw, indent=2)
     return Response(status, raw, JSON_TYPE)
 
 

@@ -15,6 +15,7 @@ import orjson
 from pybernetes.machinery.fields import FieldSelector
 from pybernetes.schema.scheme import ResourceType
 
+from ..core.custom import spelling
 from ..core.custom.kind import CustomResource
 from ..core.watching.entry import Entry, FieldsOf
 from ..core.watching.selection import Selection
@@ -52,11 +53,12 @@ class ConvertedFields:
 
     def _deleted_event(self, previous: Entry, revision: int) -> Delivery:
         """Return the DELETED event for an object that no longer matches the selector."""
-        tree = orjson.loads(versions.json_of(previous, self._served))
+        raw = versions.json_of(previous, self._served)
+        tree = orjson.loads(raw)
         tree["metadata"]["resourceVersion"] = str(revision)
         entry = previous.at(revision)  # a copy with the event's resourceVersion
         # `form` caches the converted JSON in the entry, which then needs no webhook call.
-        entry.form(self._served.form, lambda _: orjson.dumps(tree))
+        entry.form(self._served.form, lambda _: orjson.dumps(spelling.spelled(tree, raw)))
         return Delivery("DELETED", entry)
 
 

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 import msgspec
-import orjson
 
 from pybernetes.machinery.errors import BadRequest, NotAcceptable
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -75,7 +74,7 @@ class _Protobuf:
     media_type = protobuf.MEDIA_TYPE
 
     def of_json(self, raw: bytes) -> bytes:
-        body = protobuf.encode(orjson.loads(raw))
+        body = protobuf.encode_json(raw)
         assert body is not None  # every response kind has a protobuf message
         return body
 

@@ -22,7 +22,7 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.errors import ApiError, BadRequest, UnsupportedMediaType, invalid
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.schema import scheme
+from pybernetes.schema import opaque, scheme
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.types import Problem, Type
 from pybernetes.schema.wire import WireError
@@ -284,6 +284,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
         match media_type:
             case "application/json":
                 value, text, repeated = _read_json(body, validation)
+                opaque.take_texts(type_, value, body)
             case "application/yaml":
                 value, text, repeated = _read_yaml(body, validation)
             case protobuf.MEDIA_TYPE:

@@ -13,10 +13,9 @@ list.
 from functools import cache
 from typing import Final
 
-import orjson
-
+from pybernetes.formats import go_marshal
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.schema import nulls, wire
+from pybernetes.schema import nulls, opaque, wire
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.custom.kind import CustomResource
@@ -66,7 +65,12 @@ def rest_json_of(entry: Entry, served: ResourceType) -> bytes:
 
 
 def rest_json(raw: bytes, served: ResourceType) -> bytes:
-    """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not stored."""
+    """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not stored.
+
+    Opaque values are stored as they were sent, and lose their white space here.
+    """
+    if opaque.is_in(served.type):
+        raw = go_marshal.compact(raw)
     # The watch verb marks a stored resource, whose empty lists may also have to become nulls.
     return nulls.in_json(served.type, raw, is_stored="watch" in served.verbs)
 
@@ -127,7 +131,7 @@ class Protobuf:
         return wire.wrap(resource.api_version, resource.kind, self.message(entry))
 
     def _encode(self, raw: bytes) -> bytes:
-        tree = orjson.loads(versions.written(raw, self._served))
+        tree = opaque.loads(self._served.type, versions.written(raw, self._served))
         return wire.encode(self._served.type, tree)
 
 

@@ -5,9 +5,11 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protob
 
 from functools import cache
 
+import orjson
+
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import memoized
-from pybernetes.schema import scheme, wire
+from pybernetes.schema import opaque, scheme, wire
 from pybernetes.schema.types import Field, Type
 from pybernetes.schema.wire_parts import BYTES, WireError, read_varint, skip
 
@@ -123,6 +125,15 @@ def encode(tree: Json) -> bytes | None:
     kind = str(tree.get("kind", ""))
     type_ = _type_of(api_version, kind)
     return wire.wrap(api_version, kind, wire.encode(type_, tree)) if type_ is not None else None
+
+
+def encode_json(raw: bytes) -> bytes | None:
+    """Like `encode`, but for an object's JSON, whose opaque values keep their texts."""
+    tree = orjson.loads(raw)
+    type_ = _type_of(str(tree.get("apiVersion", "")), str(tree.get("kind", "")))
+    if type_ is not None:
+        opaque.take_texts(type_, tree, raw)
+    return encode(tree)
 
 
 @memoized

@@ -97,7 +97,7 @@ def build_servers(
         authorizers=identity.authorizers,
         auditor=auditor,
         flow_control=flow_control,
-        body_hides_query=config.strict,
+        is_strict=config.strict,
     )
     http = HttpServer(
         listen=config.rest_addresses,

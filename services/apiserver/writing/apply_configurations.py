@@ -4,22 +4,28 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go 
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.
 """
 
+from functools import partial
 from typing import Any
 
-from pybernetes.formats import yaml_values
+import orjson
+
+from pybernetes.formats import go_marshal, yaml_values
 from pybernetes.formats.yaml_values import YamlError
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import BadRequest, Unexplained
 from pybernetes.machinery.resource import Json
-from pybernetes.schema import typed
+from pybernetes.schema import opaque, typed
+from pybernetes.schema.managed import without_managers
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
 from ..core import meta, trees
+from ..core.custom.kind import CustomResource
 from ..core.writing.patch_errors import reword_mismatch
 from ..wire import json_bodies, protobuf
-from ..wire.decode import Decoded, FieldValidation, read
+from ..wire.decode import Decoded, FieldValidation, normalised, read
 from ..wire.json_bodies import JsonError
+from .patches import unchanged_members
 
 
 def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
@@ -33,6 +39,9 @@ def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -
         config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree
     else:
         config = _parse_yaml_object(body)
+        is_custom_resource = type_.handling is not None
+        if is_custom_resource:  # Kubernetes converts YAML to JSON first, which turns 1.0 into 1
+            config = orjson.loads(go_marshal.marshal(config))
     if (config.get("apiVersion"), config.get("kind")) != (type_.api_version, type_.short_name):
         raise BadRequest(f"invalid object type: {trees.gvk_text(config)}")
     if isinstance(trees.at(config, "metadata.managedFields"), list):
@@ -69,6 +78,23 @@ def _parse_yaml_object(body: bytes) -> Json:
     return value
 
 
+def normalised_result(merged: Json, live: Json, config: Json, served: ResourceType) -> Decoded:
+    """Return a normalised copy of `merged`, which is `live` with the configuration applied."""
+    decoded = normalised(
+        orjson.loads(orjson.dumps(merged)),
+        served.type,
+        FieldValidation.IGNORE,
+        make_error=partial(_schema_mismatch_error, config),
+        unchanged=unchanged_members(merged, live),
+    )
+    if isinstance(served, CustomResource):
+        restore_nulls(decoded.tree, merged)
+    # An apply that changes anything makes Kubernetes spell all opaque values anew.
+    if opaque.is_in(served.type) and without_managers(decoded.tree) == without_managers(live):
+        opaque.keep_stored_texts(served.type, decoded.tree, live)
+    return decoded
+
+
 def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     """Raise BadRequest or Conflict if an apply cannot create the object."""
     metadata = trees.ensure(new, "metadata")
@@ -99,7 +125,7 @@ def _restore_nulls(pruned: Any, merged: Any) -> None:
                 _restore_nulls(pruned.setdefault(key, None), value)
 
 
-def schema_mismatch_error(config: Json, reason: str) -> Unexplained:
+def _schema_mismatch_error(config: Json, reason: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_describe(config)}) to proper version: "

@@ -13,7 +13,7 @@ from pybernetes.machinery import patch as machinery_patch
 from pybernetes.machinery.errors import BadRequest, Invalid, Unexplained, UnsupportedMediaType
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.schema import golang
+from pybernetes.schema import golang, opaque, opaque_patches
 from pybernetes.schema.managed import without_managers
 from pybernetes.schema.merge import MalformedPatchError, strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
@@ -77,6 +77,11 @@ class Patch:
         self._patch_type = request.type
         self._schema = schema
         self._changes, self._strict_errors = _parse_patch(request)
+        if self._changes and opaque.is_in(schema):
+            if request.type is PatchType.JSON:
+                self._changes = opaque_patches.load_json_patch(request.body)
+            elif request.type is PatchType.MERGE:
+                self._changes = opaque_patches.load_merge_patch(request.body)
 
     def apply_to(
         self, old: Json, validation: FieldValidation, strategy: Strategy, manager: str
@@ -107,7 +112,10 @@ class Patch:
         keeps_managed_fields = (
             managed_fields and trees.at(merged, _MANAGED_FIELDS) is managed_fields
         )
-        patched = _deep_copy(without_managers(merged) if keeps_managed_fields else merged)
+        copied = without_managers(merged) if keeps_managed_fields else merged
+        patched = _deep_copy(copied)
+        if not is_strategic and opaque.is_in(self._schema):
+            patched = opaque_patches.copy_of_patched(self._schema, copied)
         is_custom_resource = self._schema.handling is not None
         if is_custom_resource:
             _check_custom_version(patched, self._schema)

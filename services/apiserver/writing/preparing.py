@@ -14,16 +14,16 @@ update skips the first drop if a change to such fields must still raise the obje
 from collections.abc import Callable, Iterator
 from functools import partial
 
-import orjson
-
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
+from pybernetes.schema import opaque
 from pybernetes.schema.entries import UPDATE, Manager
 from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise
@@ -62,9 +62,13 @@ class Options:
     """The field manager."""
     force: bool = False
     """Whether an apply takes ownership of conflicting fields."""
+    compares_bytes: bool = False
+    """Whether an opaque value that is only spelled otherwise counts as changed."""
 
     def with_user(self, user: Requester | None) -> "Options":
-        return Options(self.dry_run, self.validation, user, self.manager, self.force)
+        return Options(
+            self.dry_run, self.validation, user, self.manager, self.force, self.compares_bytes
+        )
 
     @property
     def for_admission(self) -> Json:
@@ -136,6 +140,7 @@ class Preparer:
         strategy.default(new)
         if managed_fields is None:
             managed_fields = self.ownership.after_create(served, new, options.manager)
+        opaque.assign_texts(served.type, new)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
         set_managed_fields(new, managed_fields)
         context = Context(
@@ -249,7 +254,7 @@ class Preparer:
         strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):  # terminating, and nothing holds it back any more
             return Remove(new)
-        return Leave() if _is_same_json(new, old) else Store(new)
+        return Leave() if equal(new, old) else Store(new)
 
     def _create_on_update(
         self,
@@ -280,14 +285,6 @@ class Preparer:
         else:
             texts = object_warnings.of_write(served.resource, new, old)
         return self._release.warnings(texts) if texts else texts
-
-
-def _is_same_json(new: Json, old: Json) -> bool:
-    """Return whether two objects are the same JSON, in which `true` is not `1`."""
-    if new != old:
-        return False
-    sort_keys = orjson.OPT_SORT_KEYS
-    return orjson.dumps(new, option=sort_keys) == orjson.dumps(old, option=sort_keys)
 
 
 def _fill_empty_status(served: ResourceType, new: Json) -> None:

@@ -40,11 +40,11 @@ from ..core.warnings import object_warnings
 from ..core.watching.entry import with_version
 from ..core.writing import deletion, scale, versions
 from ..storage.etcd import partly_done
-from ..wire.decode import Decoded, FieldValidation, normalised
+from ..wire.decode import Decoded
 from .admission_chain import Attributes, Chain, Stages
-from .apply_configurations import check_creatable, restore_nulls, schema_mismatch_error
+from .apply_configurations import check_creatable, normalised_result
 from .decision_runner import run_decision
-from .patches import Patch, PatchRequest, unchanged_members
+from .patches import Patch, PatchRequest
 from .preparing import Options as Options
 from .preparing import Preparer
 from .removal import delete_decision, removal_decision
@@ -286,17 +286,7 @@ class Registry:
                 written_as, live, config, options.manager, subresource, force=options.force
             )
             managed_fields[:] = new_managed_fields
-            unchanged = unchanged_members(tree, live)
-            decoded = normalised(
-                _deep_copy(tree),
-                written_as.type,
-                FieldValidation.IGNORE,
-                make_error=partial(schema_mismatch_error, config),
-                unchanged=unchanged,
-            )
-            if isinstance(written_as, CustomResource):
-                restore_nulls(decoded.tree, tree)
-            return decoded
+            return normalised_result(tree, live, config, written_as)
 
         tries_left = APPLY_TRIES
         while True:

@@ -30,6 +30,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
 from ..core.watching.unreadable import decoding_fault
+from ..core.writing import stored_json
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
 from ..storage.cache import Caches
@@ -98,6 +99,14 @@ class _ObservedState:
     taken_claims: set[str] = field(default_factory=set)
     """The store keys of cluster IPs and node ports that other Services turned out to hold."""
 
+    def tree(self) -> Json | None:
+        """Return a fresh copy of the object."""
+        return stored_json.parse(self.resource, self.entry) if self.entry else None
+
+    def value_of(self, new: Json) -> bytes:
+        """Encode the object's next state for the store."""
+        return stored_json.encode(self.resource, new, self.entry)
+
     def revisions(self) -> tuple[int, int]:
         """Return the revisions of the object and of its namespace; 0 for a missing one."""
         return (
@@ -144,13 +153,13 @@ class Transactor:
         deadline_s = now_s() + RETRY_TIMEOUT_S
         while now_s() < deadline_s:
             try:
-                decision = await _make_decision(decide, prepare, state.entry)
+                decision = await _make_decision(decide, prepare, state)
                 if review is not None:
                     await review()
                 unchanged_entry = state.entry if isinstance(decision, Leave) else None
                 # Even an unchanged object is rewritten if its encryption key is outdated.
                 if unchanged_entry is not None and await self._etcd.is_stale(state.key):
-                    decision = Store(unchanged_entry.tree())
+                    decision = Store(stored_json.parse(resource, unchanged_entry))
                 transaction = self._build_transaction(state, decision, dry_run)
                 if charge is not None:
                     _add_charge(transaction, charge)
@@ -276,7 +285,7 @@ class Transactor:
             assert state.namespace_entry is not None
             transaction.guards[state.namespace_key] = state.namespace_entry.revision
         if _needs_allocation(state.resource):
-            old = state.entry.tree() if state.entry else None
+            old = state.tree()
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
             self.allocation.extend(
@@ -288,7 +297,7 @@ class Transactor:
             transaction.deletes.append(state.key)
         else:
             encoded = decision.value if isinstance(decision, Store) else None
-            transaction.puts[state.key] = value_of(new) if encoded is None else encoded
+            transaction.puts[state.key] = state.value_of(new) if encoded is None else encoded
         return transaction
 
     def _add_endpoints_deletion(self, transaction: Transaction, namespace: str, name: str) -> None:
@@ -359,11 +368,13 @@ def _earlier_commit_revision(
     return record.created if is_ours else 0
 
 
-async def _make_decision(decide: Decide, prepare: Prepare | None, entry: Entry | None) -> Decision:
+async def _make_decision(
+    decide: Decide, prepare: Prepare | None, state: _ObservedState
+) -> Decision:
     """Await `prepare` and call `decide`, on the same copy of the stored object."""
     prepared_copy = None
     if prepare is not None:
-        prepared_copy = entry.tree() if entry else None
+        prepared_copy = state.tree()
         await prepare(prepared_copy)
 
     def decide_on_copy() -> Decision:
@@ -371,9 +382,7 @@ async def _make_decision(decide: Decide, prepare: Prepare | None, entry: Entry |
         nonlocal prepared_copy
         old = prepared_copy
         prepared_copy = None
-        if old is None and entry is not None:
-            old = entry.tree()
-        return decide(old)
+        return decide(state.tree() if old is None else old)
 
     return await run_decision(decide_on_copy)
 
@@ -383,12 +392,11 @@ def _outcome(
 ) -> Outcome:
     """Return the outcome at a revision; 0 is a dry run, which keeps the resourceVersion."""
     if isinstance(decision, Remove):
-        last = decision.last
-        raw = with_version(value_of(last), revision) if revision else orjson.dumps(last)
-        return Outcome(raw, is_removed=True)
-    value = transaction.puts[state.key]
+        value = state.value_of(decision.last)
+    else:
+        value = transaction.puts[state.key]
     if revision:
         raw = with_version(value, revision)
     else:
         raw = with_version(value, state.entry.revision) if state.entry else value
-    return Outcome(raw, is_new=state.entry is None)
+    return Outcome(raw, is_new=state.entry is None, is_removed=isinstance(decision, Remove))

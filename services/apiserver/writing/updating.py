@@ -18,16 +18,15 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/{update,p
 
 from collections.abc import Callable
 
-import orjson
-
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.schema import opaque
 from pybernetes.schema.entries import APPLY, UPDATE
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import meta, strategies, trees
-from ..core.writing import scale, versions
+from ..core.writing import scale, stored_json, versions
 from ..wire.decode import Decoded
 from .admission_chain import Attributes
 from .preparing import Options, Preparer
@@ -104,6 +103,7 @@ class Update:
             # its defaults are skipped for speed, unless a mutating plugin will see the spec.
             keeps_spec = attributes.subresource == "status" and not self._review.has_mutation
             strategies.of(served).default_update(new, old or {}, keeps_spec=keeps_spec)
+        self._spell_opaque_values(new, old)
         if change.managed_fields is not None:
             self._managed_fields = list(change.managed_fields)
         else:
@@ -124,6 +124,7 @@ class Update:
         # This takes the result of mutating admission if that has run, and otherwise calls
         # `requested_object`.
         desired = self._review.take_desired(current, self.requested_object)
+        self._spell_opaque_values(desired, current)  # mutating admission may have copied them
         decision = self._decide_in_served_version(current, desired)
         if isinstance(decision, Leave) and current and versions.needs_migration(stored_old, served):
             decision = Store(current)  # rewrite it by the CRD's current storage version and schema
@@ -144,7 +145,9 @@ class Update:
         self.object_warnings[:] = self._preparer.warnings(
             served, new, current, self._attributes.subresource
         )
-        self.removed_json = orjson.dumps(allocated) if isinstance(decision, Remove) else b""
+        self.removed_json = b""
+        if isinstance(decision, Remove):
+            self.removed_json = stored_json.encode_unstored(served.resource, allocated)
         if not isinstance(decision, Store):
             return decision
 
@@ -190,6 +193,21 @@ class Update:
             managed_fields=managed_fields,
             operation=UPDATE if self._change.managed_fields is None else APPLY,
         )
+
+    def _spell_opaque_values(self, new: Json, old: Json | None) -> None:
+        """Decide whether a new spelling of an opaque value is a change.
+
+        In Kubernetes it is, so patching a label can fail because the spec is immutable.
+        Differs: without `compares_bytes`, the value keeps its stored text.
+        """
+        type_ = self._served.type
+        if old is None or not opaque.is_in(type_):
+            return
+        if self._options.compares_bytes:
+            opaque.compare_by_text(type_, new)
+        else:
+            opaque.keep_stored_texts(type_, new, old)
+            opaque.assign_texts(type_, new)
 
     def _admission_view(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""

@@ -60,7 +60,7 @@ def both(directory: Path) -> Iterator[Servers]:
         running.enter_context(real.running())
         minor = releases.minor_of(real.request("GET", "/version")[1]["gitVersion"])
         ours = ApiServerProcess(directory / "ours", "pybernetes", disabled_plugins=_OFF)
-        ours.flags = (f"--emulated-version=1.{minor}", "--addons=false")
+        ours.flags = (f"--emulated-version=1.{minor}", "--addons=false", "--strict=true")
         ours.flags += ("--enable-priority-and-fairness=true", "--service-cidr=10.96.0.0/16")
         running.enter_context(ours.running())
         for server in (ours, real):

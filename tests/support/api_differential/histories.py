@@ -8,6 +8,7 @@ from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
 
+from . import free_form
 from .edits import OLD_TIME, REMOVE, Edit, edit_of
 from .kinds import NAMESPACE, ROTATION, Json, Kind
 
@@ -94,10 +95,13 @@ class Step:
     edits: tuple[Edit, ...] = ()
     subresource: str = ""
     query: dict[str, str] = field(default_factory=dict)
+    spelling: str = "compact"
+    """A key of `free_form.SPELLINGS`."""
 
     def __str__(self) -> str:
         query = "&".join(f"{key}={value}" for key, value in self.query.items())
         head = f"{self.verb} {self.subresource}".strip() + f"?{query}".rstrip("?")
+        head += "" if self.spelling == "compact" else f" ({self.spelling})"
         if self.verb == "update":
             return " ".join([head, *map(str, self.edits)])
         return f"{head} {json.dumps(self.edited(self.body), separators=(',', ':'))}"
@@ -123,6 +127,8 @@ def generate(seed: int) -> tuple[Kind, list[Step]]:
     manifest = kind.manifest()
     if kind.name in _VARIANTS and random.random() < 0.4:
         manifest = random.choice(_VARIANTS[kind.name]).applied(manifest)
+    if kind.name in free_form.EDITS:
+        manifest = free_form.EDITS[kind.name].applied(manifest)
     if not kind.is_stored:
         return kind, [_created(kind, manifest, random) for _ in range(STEPS)]
     first = _created(kind, manifest, random)
@@ -139,6 +145,9 @@ def generate(seed: int) -> tuple[Kind, list[Step]]:
         history.append(_with_mistakes(kind, step, random))
         if random.random() < 0.3 and (edited.get("metadata") or {}).get("name"):
             manifest = edited
+    if kind.name in free_form.EDITS:
+        spellings = list(free_form.SPELLINGS)
+        history = [replace(step, spelling=random.choice(spellings)) for step in history]
     return kind, history
 
 

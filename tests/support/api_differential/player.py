@@ -8,9 +8,11 @@ from urllib.parse import urlencode
 
 import orjson
 
+from pybernetes.services.apiserver.wire import protobuf
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.waiting import until
 
+from . import free_form
 from .histories import Step
 from .kinds import Json, Kind
 from .masks import Masks
@@ -24,6 +26,7 @@ _PATCHES = {
     "apply": "application/apply-patch+yaml",
 }
 _TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
+_PROTOBUF = {"Accept": protobuf.MEDIA_TYPE}
 _MERGE = {"Content-Type": _PATCHES["merge"]}
 _PLAYS: dict[int, Iterator[int]] = defaultdict(count)
 
@@ -65,7 +68,8 @@ class Player:
         if self._name != self._sample_name:
             sample, own = map(orjson.dumps, (self._sample_name, self._name))
             body = orjson.loads(orjson.dumps(body).replace(sample, own))
-        return self._seen(method, f"{path}?{urlencode(step.query)}", body, media)
+        encoded = None if body is None else free_form.SPELLINGS[step.spelling](body)
+        return self._seen(method, f"{path}?{urlencode(step.query)}", encoded, media)
 
     def get(self) -> Json:
         return self._seen("GET", self._path)
@@ -106,6 +110,11 @@ class Player:
                 reply["status"][key].sort(key=lambda rule: sorted(rule.items()))
         if "items" in reply or "rows" in reply:  # the revision of a store that others write to
             reply["metadata"]["resourceVersion"] = reply["metadata"]["resourceVersion"].isdigit()
+        if reply.get("kind") != "Scale":
+            seen["texts"] = free_form.texts_in_json(self._kind.name, raw)
+        if self._kind.name in free_form.OPAQUE_KINDS:
+            _, stored = self._server.exchange("GET", self._path, headers=_PROTOBUF)
+            seen["stored texts"] = free_form.texts_in_protobuf(stored)
         return {**seen, "body": self._mask(reply)}
 
     def _events(self) -> list[Json]:
@@ -129,7 +138,13 @@ class Player:
             self._server.request("DELETE", path, {"gracePeriodSeconds": 0})
             empty = {"metadata": {"finalizers": None}}
             status, obj = self._server.request("PATCH", path, empty, headers=_MERGE)
-            if status == 422:  # a CRD whose storedVersions forbid other updates
+            if status == 422 and self._kind.name in free_form.OPAQUE_KINDS:
+                # A patch respells the immutable part; protobuf does not.
+                obj = protobuf.decode_any(self._server.exchange("GET", path, headers=_PROTOBUF)[1])
+                obj["metadata"].pop("finalizers", None)
+                media = {"Content-Type": protobuf.MEDIA_TYPE}
+                self._server.request("PUT", path, protobuf.encode(obj), headers=media)
+            elif status == 422:  # a CRD whose storedVersions forbid other updates
                 self._server.request("PATCH", f"{path}/status", empty, headers=_MERGE)
             if status == 200 and self._kind.name == "Namespace":
                 self._server.request("PUT", f"{path}/finalize", {**obj, "spec": {}})

@@ -21,6 +21,7 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import SUBRESOURCE_VERBS, Subresource, Type
 
 from ..watching.entry import Entry
+from . import spelling
 from .definition import Definition, Version
 from .strategy import CustomStrategy
 
@@ -145,17 +146,24 @@ def json_of(entry: Entry, served: CustomResource) -> bytes:
     """
     definition = served.definition
     if entry.written_at <= definition.changed_at:  # the current schema has to be applied to it
-        return entry.form(served.form, lambda raw: _restored_json(orjson.loads(raw), served))
+        return entry.form(served.form, lambda raw: _restored_json(raw, served))
     raw = entry.raw
     if raw.startswith(served.head) and not definition.defaults_status:
         return raw
     return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
 
 
-def _restored_json(stored: Json, served: CustomResource) -> bytes:
+def _restored_json(raw: bytes, served: CustomResource) -> bytes:
+    stored = orjson.loads(raw)
     versions = served.definition.objects
     versions.prune_and_default(stored)
-    return orjson.dumps(versions.converted(stored, served.resource.api_version))
+    return _converted_json(stored, raw, served)
+
+
+def _converted_json(obj: Json, raw: bytes, served: CustomResource) -> bytes:
+    """Encode an object in the served version. `raw` is its stored JSON."""
+    converted = served.definition.objects.converted(obj, served.resource.api_version)
+    return orjson.dumps(spelling.spelled(converted, raw))
 
 
 def written(raw: bytes, served: CustomResource) -> bytes:
@@ -163,15 +171,12 @@ def written(raw: bytes, served: CustomResource) -> bytes:
 
     Raises Unconverted.
     """
-    if served.definition.defaults_status:
-        stored = orjson.loads(raw)
-        if served.definition.lacks_default_status(stored):
-            return _restored_json(stored, served)
+    definition = served.definition
+    if definition.defaults_status and definition.lacks_default_status(orjson.loads(raw)):
+        return _restored_json(raw, served)
     if raw.startswith(served.head):  # it is stored in the served version
         return raw
-    versions = served.definition.objects
-    storage_version = served.storage.version
-    if versions.differ_only_in_name(storage_version, served.resource.version):
+    if definition.objects.differ_only_in_name(served.storage.version, served.resource.version):
         # Only the apiVersion differs, so swap the head without parsing the JSON.
         return served.head + raw[raw.index(_METADATA_KEY) :]
-    return orjson.dumps(versions.converted(orjson.loads(raw), served.resource.api_version))
+    return _converted_json(orjson.loads(raw), raw, served)

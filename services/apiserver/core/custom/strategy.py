@@ -18,7 +18,7 @@ from .. import trees
 from ..columns import Column
 from ..resource import OBJECT_METADATA, Context, Strategy, selectable
 from ..rules.checks import Causes
-from . import scaling
+from . import scaling, spelling
 from .definition import Version
 
 DUPLICATE_ENTRIES: Final = "duplicate entries for key"
@@ -76,7 +76,7 @@ class CustomStrategy(Strategy):
         before = trees.without(old, "metadata")
         after = trees.without(new, "metadata")
         generation = trees.int_at(old, "metadata.generation")
-        if not equal(before, after):
+        if not equal(before, after) or spelling.adds_whole_floats(after, before):
             generation += 1
         trees.ensure(new, "metadata")["generation"] = generation
 

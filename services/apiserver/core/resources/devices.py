@@ -9,8 +9,6 @@ Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
 
 from typing import Final
 
-import orjson
-
 from pybernetes.machinery.resource import Json
 
 from .. import columns as cols
@@ -25,7 +23,6 @@ CONSUMERS_MAX: Final = 256
 """Maximum number of reservedFor entries in one ResourceClaim."""
 CONDITIONS_MAX: Final = 8
 IPS_MAX: Final = 16
-DATA_BYTES_MAX: Final = 10 << 10
 _BYTES_MAX_BY_NETWORK_FIELD: Final = {"interfaceName": 256, "hardwareAddress": 128}
 _CONFIG_SOURCES: Final = ("FromClaim", "FromClass")
 
@@ -211,11 +208,8 @@ def _validate_device_status(path: str, status: Json) -> Causes:
     if len(conditions) > CONDITIONS_MAX:
         yield checks.too_many(f"{path}.conditions", len(conditions), CONDITIONS_MAX)
     yield from condition_rules.conditions(f"{path}.conditions", conditions)
-    data = status.get("data")
-    if len(orjson.dumps(data)) > DATA_BYTES_MAX:
-        yield checks.too_long(f"{path}.data", DATA_BYTES_MAX)
-    elif not isinstance(data, dict | None):
-        yield checks.invalid(f"{path}.data", "<value omitted>", "must be a valid JSON object")
+    if (data := status.get("data")) is not None:
+        yield from device_rules.validate_opaque_json(f"{path}.data", data)
     yield from _validate_network_data(f"{path}.networkData", trees.dict_at(status, "networkData"))
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
+from pybernetes.schema.opaque import text_of
 
 from .. import trees
 from . import checks
@@ -23,6 +24,7 @@ REQUESTS_MAX: Final = 32
 ALTERNATIVES_MAX: Final = 8
 EXPRESSION_BYTES_MAX: Final = 10 * 1024
 ID_BYTES_MAX: Final = 32
+OPAQUE_BYTES_MAX: Final = 10 << 10
 CONDITIONS_MAX: Final = 4
 
 _UUID: Final = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
@@ -131,11 +133,18 @@ def validate_configurations(
         parameters = opaque.get("parameters")
         if parameters is None:
             yield checks.required(f"{item_path}.opaque.parameters")
-        elif not isinstance(parameters, dict):
-            detail = "must be a valid JSON object"
-            yield checks.invalid(f"{item_path}.opaque.parameters", "<value omitted>", detail)
+        else:
+            yield from validate_opaque_json(f"{item_path}.opaque.parameters", parameters)
 
     yield from validate_list(field, items, validate_config, items_max=items_max)
+
+
+def validate_opaque_json(field: str, value: Any) -> Causes:
+    """Validate a driver's parameters or status data. Kubernetes: `validateRawExtension`."""
+    if len(text_of(value)) > OPAQUE_BYTES_MAX:
+        yield checks.too_long(field, OPAQUE_BYTES_MAX)
+    elif not isinstance(value, dict):
+        yield checks.invalid(field, "<value omitted>", "must be a valid JSON object")
 
 
 def validate_pool_name(field: str, name: str) -> Causes:

@@ -13,6 +13,7 @@ import orjson
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import intern
 from pybernetes.primitives.trimmed import trimmed
+from pybernetes.schema import opaque
 
 _METADATA_START: Final = b'"metadata":{'
 _VERSION_START: Final = b'"resourceVersion":"'
@@ -135,7 +136,7 @@ def value_of(tree: Json) -> bytes:
     value = {"kind": tree["kind"], "apiVersion": tree["apiVersion"], "metadata": None, **tree}
     value["metadata"] = dict(tree["metadata"])
     value["metadata"].pop("resourceVersion", None)
-    return orjson.dumps(value)
+    return opaque.dumps(value)
 
 
 def with_version(value: bytes, revision: int) -> bytes:

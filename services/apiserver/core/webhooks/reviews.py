@@ -14,6 +14,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.schema import opaque
 
 from ..resource import Requester
 from . import replies
@@ -79,7 +80,7 @@ def user_info(user: Requester | None) -> Json:
 def review(version: str, uid: str, request: Json) -> bytes:
     """Encode an AdmissionReview request."""
     tree = {"kind": KIND, "apiVersion": f"{GROUP}/{version}", "request": {"uid": uid, **request}}
-    return orjson.dumps(tree)
+    return opaque.dumps(tree)
 
 
 @dataclass(frozen=True, slots=True)
