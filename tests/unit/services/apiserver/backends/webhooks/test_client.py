@@ -32,6 +32,12 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
         yield started
 
 
+@pytest.fixture(autouse=True)
+def echo_again(server: WebhookServer) -> None:
+    """Undo the response that an earlier test has scripted."""
+    server.answer = lambda path, sent: sent
+
+
 @pytest.fixture
 def bundle(server: WebhookServer) -> str:
     return base64.b64encode(server.files.ca.read_bytes()).decode()
