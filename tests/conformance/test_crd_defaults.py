@@ -191,3 +191,10 @@ def test_wrong_type_in_an_ignored_status_ends_field_tracking(api: ApiSession, ki
     assert "managedFields" not in dry_run["metadata"]
     assert "managedFields" in api.post(kind.path, kind.manifest(status={"seen": 1}))["metadata"]
     assert "managedFields" not in api.patch(kind.one, mistyped)["metadata"]
+
+
+def test_applied_field_is_pruned_after_it_has_raised_the_generation(api: ApiSession) -> None:
+    kind = Kind(api, version_with(spec={"type": "object"}))
+    api.post(kind.path, kind.manifest())
+    applied = api.patch(f"{kind.one}?fieldManager=a", kind.manifest(spec={"a": 1}), APPLY)
+    assert (applied["spec"], applied["metadata"]["generation"]) == ({}, 2)

@@ -4,6 +4,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go 
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.
 """
 
+from copy import deepcopy
 from functools import partial
 from typing import Any
 
@@ -88,7 +89,7 @@ def normalised_result(merged: Json, live: Json, config: Json, served: ResourceTy
         unchanged=unchanged_members(merged, live),
     )
     if isinstance(served, CustomResource):
-        restore_nulls(decoded.tree, merged)
+        undo_pruning(decoded.tree, merged)
     # An apply that changes anything makes Kubernetes spell all opaque values anew.
     if opaque.is_in(served.type) and without_managers(decoded.tree) == without_managers(live):
         opaque.keep_stored_texts(served.type, decoded.tree, live)
@@ -105,24 +106,25 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     meta.match_request_name(metadata, name)
 
 
-def restore_nulls(pruned: Json, merged: Json) -> None:
-    """Copy the nulls that pruning removed from `merged` back into `pruned`.
+def undo_pruning(pruned: Json, merged: Json) -> None:
+    """Copy the nulls and unknown fields that pruning removed from `merged` back into `pruned`.
 
-    An apply to a custom resource validates nulls, whereas other writes drop them. The object's own
-    metadata is not validated by the CRD's schema.
+    An apply to a custom resource is validated with them, and pruned only when it is stored. The
+    object's own metadata is not validated by the CRD's schema.
     """
-    _restore_nulls(pruned, trees.without(merged, "metadata"))
+    _undo_pruning(pruned, trees.without(merged, "metadata"))
 
 
-def _restore_nulls(pruned: Any, merged: Any) -> None:
+def _undo_pruning(pruned: Any, merged: Any) -> None:
     if isinstance(pruned, list) and isinstance(merged, list):
         for pair in zip(pruned, merged, strict=True):
-            _restore_nulls(*pair)
+            _undo_pruning(*pair)
     elif isinstance(pruned, dict) and isinstance(merged, dict):
         for key, value in merged.items():
-            if value is None or key in pruned:
-                # `setdefault` restores a missing null. For other values, the call descends.
-                _restore_nulls(pruned.setdefault(key, None), value)
+            if key in pruned:
+                _undo_pruning(pruned[key], value)
+            else:
+                pruned[key] = deepcopy(value)
 
 
 def _schema_mismatch_error(config: Json, reason: str) -> Unexplained:

@@ -52,6 +52,16 @@ _SERVICE_EDITS = (
     ),
 )
 """Changes that mostly leave a Service valid, and make the server allocate or release."""
+_WIDGET_EDITS = (
+    (("spec", "template", "spec"), {"a": {"b": 1}}),
+    *((("spec", "template", "spec"), each) for each in (None, "a")),
+    *((("spec", "template", "metadata"), each) for each in (None, {"labels": None}, [{"a": 1}])),
+    (("spec", "selector", "matchLabels", "app"), {"a": 1}),
+    *((("spec", "selector", "matchExpressions"), each) for each in (None, [{"a": 1}], {"a": 1})),
+    *((("spec", "minReadySeconds"), each) for each in (1.5, {"a": 1})),
+    *((("status",), each) for each in (None, REMOVE, {"readyReplicas": "a"})),
+)
+"""Nulls and wrong types. A custom resource is not decoded into types, so they get further."""
 _SIZED = {"requests": {"cpu": "500m"}, "limits": {"cpu": "2", "memory": "1Gi"}}
 _CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "500m"}}}
 _PRIORITIES = {"groupPriorityMinimum": 1, "versionPriority": 1}
@@ -182,6 +192,8 @@ def _step(kind: Kind, manifest: Json, random: Random) -> tuple[Step, Json]:
         edit = _resize(type_, random)
     if kind.name == "Service" and not part and random.random() < 0.6:
         edit = Edit(*random.choice(_SERVICE_EDITS))
+    if kind.name == "Widget" and part != "scale" and random.random() < 0.4:
+        edit = Edit(*random.choice(_WIDGET_EDITS))
     edited = manifest if part == "scale" else edit.applied(body)
     if verb == "json":
         operation = "remove" if edit.value == REMOVE else random.choice(("add", "add", "replace"))

@@ -23,8 +23,35 @@ WEIGHTS = {"pods": 8, "services": 6, "deployments": 3, "jobs": 3, "statefulsets"
 _STREAMS = ("attach", "exec", "log", "portforward", "proxy")
 
 _OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-_SPEC = {"replicas": {"type": "integer"}, "minReadySeconds": {"type": "integer", "default": 5}}
-_PROPERTIES = {"spec": {**_OPEN, "properties": _SPEC}, "status": _OPEN}
+_TEXT = {"type": "string"}
+_INTEGER = {"type": "integer"}
+_LABELS = {"type": "object", "additionalProperties": _TEXT}
+_TEMPLATE = {
+    "metadata": {"type": "object", "properties": {"labels": _LABELS, "name": _TEXT}},
+    "spec": {"x-kubernetes-preserve-unknown-fields": True},
+}
+_SELECTOR = {
+    "matchLabels": _LABELS,
+    "matchExpressions": {"type": "array", "nullable": True, "items": {"type": "object"}},
+}
+_SPEC = {
+    "replicas": _INTEGER,
+    "minReadySeconds": {**_INTEGER, "default": 5},
+    "selector": {"type": "object", "properties": _SELECTOR},
+    "template": {"type": "object", "properties": _TEMPLATE},
+}
+_CONDITIONS = {
+    "type": "array",
+    "x-kubernetes-list-type": "map",
+    "x-kubernetes-list-map-keys": ["type"],
+    "items": {**_OPEN, "properties": {"type": {**_TEXT, "default": "Ready"}, "status": _TEXT}},
+}
+_STATUS = {"conditions": _CONDITIONS, "readyReplicas": {**_INTEGER, "default": 0}}
+_PROPERTIES = {
+    "spec": {**_OPEN, "properties": _SPEC},
+    "status": {**_OPEN, "properties": _STATUS, "default": {"observedGeneration": -1}},
+}
+"""The shapes that real CRDs have: open, closed, untyped and nullable fields, and defaults."""
 _SCALE = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
 WIDGET_CRD = {
     "metadata": {"name": "widgets.differential.example.com"},

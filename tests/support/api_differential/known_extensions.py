@@ -34,6 +34,9 @@ def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     is_same = ours == real or is_stored_again(ours["body"], real["body"])
     if is_same and real["code"] < 300 and (is_applied or _sends_empty_bytes(step)):
         return True  # row "Empty values"
+    is_pruned = step.sets("matchExpressions", r'\[{"') or step.sets("spec", "null")
+    if kind.name == "Widget" and step.verb == "apply" and is_pruned and ours == real:
+        return bool(real["code"] < 300 and "dryRun" not in step.query)  # row "Defaults on reads"
     if real["code"] != 200:
         return False
     if kind.name == "CustomResourceDefinition" and step.subresource and _is_stuck(real["body"]):

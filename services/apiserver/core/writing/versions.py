@@ -27,7 +27,7 @@ def stored_as(served: ResourceType) -> Resource:
 def to_storage(obj: Json, served: ResourceType, *, is_coerced: bool = True) -> Json:
     """Convert an object to its storage version.
 
-    After an apply, a custom resource is not `is_coerced`: it may have nulls that reads must drop.
+    After an apply, a custom resource is not `is_coerced`: it may have nulls and unknown fields.
     Nor is it after scaling, which may create the parents of the replicas without their defaults.
     """
     if isinstance(served, CustomResource):

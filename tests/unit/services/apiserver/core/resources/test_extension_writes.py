@@ -5,7 +5,7 @@ from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core import strategies
 from pybernetes.services.apiserver.core.custom.definition import DEFINITIONS, FINALIZER
 from pybernetes.services.apiserver.core.writing import deletion
-from pybernetes.services.apiserver.writing.apply_configurations import restore_nulls
+from pybernetes.services.apiserver.writing.apply_configurations import undo_pruning
 from pybernetes.services.apiserver.writing.ownership import set_unstored_managers
 from tests.support.api_fuzz.templates import template
 from tests.support.writes import NOW
@@ -44,5 +44,5 @@ def test_review_gets_managed_fields():
 
 def test_applied_nulls_of_a_custom_resource_stay_unless_they_were_defaulted():
     pruned = {"metadata": {}, "spec": {"items": [{"b": 1}]}}
-    restore_nulls(pruned, {"metadata": {"a": None}, "spec": {"items": [{"a": None, "b": None}]}})
+    undo_pruning(pruned, {"metadata": {"a": None}, "spec": {"items": [{"a": None, "b": None}]}})
     assert pruned == {"metadata": {}, "spec": {"items": [{"a": None, "b": 1}]}}
