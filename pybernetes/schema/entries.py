@@ -91,6 +91,7 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
             if not _is_field_set(fields):
                 return {}
             fields = fieldsets.ordered(fields)
+        fields = fieldsets.escaped(fields)
         by_identity[manager.identity] = manager, Owned(fields, entry.get("time") or "")
     return dict(by_identity.values())
 

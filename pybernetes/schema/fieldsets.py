@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import orjson
 
+from pybernetes.formats import go_marshal
 from pybernetes.primitives.memo import memoized
 
 Fields: TypeAlias = dict[str, "Fields"]
@@ -195,9 +196,25 @@ def member_step(name: str) -> str:
 
 def key_step(keys: dict[str, Any]) -> str:
     """Return the path element for a list item identified by its keys."""
-    return "k:" + orjson.dumps(keys, option=orjson.OPT_SORT_KEYS).decode()
+    return "k:" + go_marshal.escape(orjson.dumps(keys, option=orjson.OPT_SORT_KEYS)).decode()
 
 
 def value_step(value: Any) -> str:
     """Return the path element for a list item identified by its value."""
-    return "v:" + orjson.dumps(value).decode()
+    return "v:" + go_marshal.escape(orjson.dumps(value)).decode()
+
+
+def escaped(fields: Fields) -> Fields:
+    """Return a set whose keys and values are escaped for HTML, as in the steps that we compute.
+
+    Clients may send them unescaped, and releases up to 0.5.0 stored them so.
+    """
+    text = orjson.dumps(fields)
+    return fields if go_marshal.escape(text) == text else _escaped(fields)  # skips the slow walk
+
+
+def _escaped(fields: Fields) -> Fields:
+    return {
+        go_marshal.escape(step.encode()).decode() if step[0] in "kv" else step: _escaped(children)
+        for step, children in fields.items()
+    }

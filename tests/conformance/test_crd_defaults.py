@@ -198,3 +198,11 @@ def test_applied_field_is_pruned_after_it_has_raised_the_generation(api: ApiSess
     api.post(kind.path, kind.manifest())
     applied = api.patch(f"{kind.one}?fieldManager=a", kind.manifest(spec={"a": 1}), APPLY)
     assert (applied["spec"], applied["metadata"]["generation"]) == ({}, 2)
+
+
+def test_keys_in_managed_fields_are_escaped_for_html(api: ApiSession) -> None:
+    names = {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}}
+    kind = Kind(api, version_with(names=names))
+    applied = api.patch(f"{kind.one}?fieldManager=a", kind.manifest(names=["a&b", "c"]), APPLY)
+    (entry,) = applied["metadata"]["managedFields"]
+    assert list(entry["fieldsV1"]["f:names"]) == ['v:"a\\u0026b"', 'v:"c"']

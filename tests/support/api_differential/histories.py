@@ -59,6 +59,7 @@ _WIDGET_EDITS = (
     (("spec", "selector", "matchLabels", "app"), {"a": 1}),
     *((("spec", "selector", "matchExpressions"), each) for each in (None, [{"a": 1}], {"a": 1})),
     *((("spec", "minReadySeconds"), each) for each in (1.5, {"a": 1})),
+    (("status", "conditions"), [{"type": "a<b"}]),
     *((("status",), each) for each in (None, REMOVE, {"readyReplicas": "a"})),
 )
 """Nulls and wrong types. A custom resource is not decoded into types, so they get further."""

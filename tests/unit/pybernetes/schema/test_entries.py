@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.schema import entries
+from pybernetes.schema import entries, fieldsets
 from pybernetes.schema.entries import ANCIENT, APPLY, UPDATE, UPDATERS_MAX, Manager, Owned
 
 Tree = dict[str, Any]
@@ -87,3 +87,13 @@ def test_apply_entries_of_one_manager_in_two_versions_are_one() -> None:
         for version in ("autoscaling/v1", "autoscaling/v2")
     ]
     assert list(entries.read(both)) == [Manager("a", APPLY, "autoscaling/v2")]
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_unescaped_steps_name_the_same_items(is_stored: bool) -> None:
+    fields = {"f:a&b": {'k:{"name":"<a>"}': {'v:"a&b"': {}}}}
+    entry = {"operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields}
+    (owned,) = entries.read([entry], is_stored=is_stored).values()
+    key = fieldsets.key_step({"name": "<a>"})
+    assert key == r'k:{"name":"\u003ca\u003e"}'
+    assert owned.fields == {"f:a&b": {key: {fieldsets.value_step("a&b"): {}}}}
