@@ -5,13 +5,15 @@ without a cached decision raises `_PendingCheck`. The caller that evaluates the 
 `run_decision`, catches it, awaits its `fetch`, and evaluates the expression again.
 """
 
+from dataclasses import replace
+
 from pybernetes.cel.libraries.authorizers import AccessCheck, Authorizer, Decision, ResourceCheck
 from pybernetes.machinery.resource import Json
 from pybernetes.rules import service_accounts
 
 from ..auth.authn import APISERVER, User, service_account_groups
 from ..auth.authz import Authorizers
-from ..core.auth.grants import Access
+from ..core.auth.accesses import from_resource_attributes
 from ..core.missing_input import MissingInput
 from ..core.resource import Requester
 from ..writing.admission_chain import Attributes
@@ -63,14 +65,16 @@ class AuthorizerChecks:
             namespace, name = check.service_account
             username = service_accounts.user_of(namespace, name)
             user = User(username, service_account_groups(namespace))
-        access = Access(
-            verb=check.verb,
-            group=check.group,
-            resource=check.resource,
-            subresource=check.subresource,
-            namespace=check.namespace,
-            name=check.name,
-            path=check.path,
-        )
-        verdict = await self._authorizers.authorize(user, access)
-        self._decisions[check] = Decision(verdict.allowed, verdict.reason)
+        resource_attributes = {
+            "verb": check.verb,
+            "group": check.group,
+            "resource": check.resource,
+            "subresource": check.subresource,
+            "namespace": check.namespace,
+            "name": check.name,
+            "fieldSelector": {"rawSelector": check.field_selector},
+            "labelSelector": {"rawSelector": check.label_selector},
+        }
+        access, _ = from_resource_attributes(resource_attributes)  # a bad selector is left out
+        verdict = await self._authorizers.authorize(user, replace(access, path=check.path))
+        self._decisions[check] = Decision(verdict.allowed, verdict.reason, verdict.error)

@@ -33,6 +33,7 @@ _LABEL_OPERATORS: Final = {
 """The operators of label selectors, and their names in a SubjectAccessReview."""
 _NO_OPINION: Final = Verdict(allowed=False)
 """Neither allowed nor denied, so the next authorizer decides."""
+_CONTRADICTION: Final = "webhook subject access review returned both allow and deny response"
 
 log = get_logger("authorization")
 
@@ -54,7 +55,7 @@ class AuthorizationWebhook:
                 return _NO_OPINION
         except ValueError as error:
             log.warning("cannot evaluate a match condition", why=str(error))
-            return self._failure_verdict()
+            return self._failure_verdict(error)
         user_key = _user_key(user)
         key = (user_key, access)
         if (cached := self._cache.get(key)) is not None:
@@ -65,11 +66,14 @@ class AuthorizationWebhook:
             status = await self._send_review(spec)
         except RemoteError as error:
             log.warning("authorization webhook call failed", why=str(error))
-            return self._failure_verdict()
+            return self._failure_verdict(error)
         is_denied = status.get("denied") is True
-        is_allowed = status.get("allowed") is True and not is_denied
+        is_allowed = status.get("allowed") is True
         verdict = Verdict(
-            allowed=is_allowed, reason=trees.text_at(status, "reason"), denied=is_denied
+            allowed=is_allowed and not is_denied,
+            reason=trees.text_at(status, "reason"),
+            denied=is_denied,
+            error=_CONTRADICTION if is_allowed and is_denied else "",
         )
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
         key_length = len(user_key) + len(access.path) + len(access.name)
@@ -81,9 +85,9 @@ class AuthorizationWebhook:
         """Return an incomplete result: a webhook cannot list its rules."""
         return Permissions(gap="webhook authorizer does not support user rule resolution")
 
-    def _failure_verdict(self) -> Verdict:
+    def _failure_verdict(self, error: Exception) -> Verdict:
         """Return the verdict for a failure: a denial or no opinion, as the settings say."""
-        return Verdict(allowed=False, denied=self._settings.denies_on_failure)
+        return Verdict(allowed=False, denied=self._settings.denies_on_failure, error=str(error))
 
     def _conditions_match(self, spec: Json) -> bool:
         """Return whether all matchConditions are true. A false one takes precedence over errors."""

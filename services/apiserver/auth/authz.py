@@ -4,12 +4,13 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from pybernetes.machinery import errors
-from pybernetes.machinery.errors import ApiError, Forbidden
+from pybernetes.machinery.errors import ApiError, Forbidden, Internal
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
 
 from ..core.auth.grants import Access, Grant, Verdict
 from ..core.resource import Requester
+from ..core.rules import checks
 from ..storage.cache import Caches
 from .authn import MASTERS
 
@@ -55,21 +56,25 @@ class Authorizers:
         if MASTERS in user.groups:
             return _ALLOWED
         reasons = []
+        failures = []
         for authorizer in self._chain:
             verdict = await authorizer.authorize(user, access)
             if verdict.allowed or verdict.denied:
                 return verdict
             if verdict.reason:
                 reasons.append(verdict.reason)
-        return Verdict(allowed=False, reason="\n".join(reasons))
+            if verdict.error:
+                failures.append(verdict.error)
+        error = checks.aggregate(failures) if failures else ""
+        return Verdict(allowed=False, reason="\n".join(reasons), error=error)
 
     async def check(self, user: Requester, access: Access) -> None:
-        """Raise Forbidden unless the access is allowed."""
+        """Raise `refusal_error` unless the access is allowed."""
         if MASTERS in user.groups:
             return
         verdict = await self.authorize(user, access)
         if not verdict.allowed:
-            raise denial_error(user, access, verdict.reason)
+            raise refusal_error(user, access, verdict)
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return a user's rules in a namespace, without duplicates."""
@@ -96,6 +101,18 @@ async def refresh_caches(caches: Caches) -> bool:
         if error.message == errors.NO_QUORUM:  # another API server may have stored a new permission
             raise
         return False  # the store is unavailable: fall back to the cache
+
+
+def refusal_error(user: Requester, access: Access, verdict: Verdict) -> ApiError:
+    """Return the error for a request that is not allowed: Internal if an authorizer has failed.
+
+    A client must be able to tell an outage, which it retries, from a missing permission.
+
+    Kubernetes: `withAuthorization`.
+    """
+    if verdict.error:
+        return Internal(f"Internal Server Error: {verdict.error}")
+    return denial_error(user, access, verdict.reason)
 
 
 def denial_error(user: Requester, access: Access, detail: str = "") -> Forbidden:

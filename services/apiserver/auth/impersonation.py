@@ -118,7 +118,8 @@ async def _check_requirement(
     for access in requirement.accesses:
         verdict = await authorizers.authorize(user, access)
         if not verdict.allowed:
-            return denial_error(user, access, verdict.reason)
+            detail = ": ".join(filter(None, (verdict.error, verdict.reason)))
+            return denial_error(user, access, detail)
     return None
 
 

@@ -133,8 +133,8 @@ class Reviews:
             status["denied"] = True
         if verdict.reason:
             status["reason"] = verdict.reason
-        if parse_errors:
-            status["evaluationError"] = "; ".join(parse_errors)
+        if evaluation_error := "; ".join(filter(None, (verdict.error, *parse_errors))):
+            status["evaluationError"] = evaluation_error
         return status
 
 

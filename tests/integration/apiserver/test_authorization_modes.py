@@ -107,6 +107,49 @@ def test_webhook_allows_denies_or_defers_to_rbac(
     assert len(webhook.reviews) == review_count
 
 
+@pytest.mark.parametrize(
+    ("reply", "error"),
+    [
+        ({"allowed": "yes"}, "invalid response"),
+        ({"allowed": True, "denied": True}, "returned both allow and deny response"),
+    ],
+)
+def test_a_failing_webhook_is_an_internal_error_and_not_a_missing_permission(
+    server: ApiServerProcess, webhook: IdentityProvider, reply: dict[str, object], error: str
+) -> None:
+    webhook.review_statuses[BOB] = reply
+    status, response = server.request("GET", "/api/v1/secrets", user=BOB)
+    assert (status, error in response["message"]) == (500, True)
+    review = {"spec": {"user": BOB, "resourceAttributes": {"verb": "get", "resource": "secrets"}}}
+    result = server.request("POST", f"{REVIEWS}/subjectaccessreviews", review)[1]["status"]
+    assert error in result.pop("evaluationError")
+    assert result == {"allowed": False, "denied": True}
+
+
+def test_a_policy_passes_its_selectors_to_the_webhook_and_sees_its_failure(
+    server: ApiServerProcess, webhook: IdentityProvider
+) -> None:
+    webhook.review_statuses["system:serviceaccount:a:b"] = {"allowed": "yes"}
+    pods = "authorizer.serviceAccount('a', 'b').group('').resource('pods')"
+    check = f"{pods}.fieldSelector('spec.nodeName=n').labelSelector('app=web').check('list')"
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule | {"operations": ["CREATE"]}]},
+        "validations": [{"expression": f"!{check}.errored()"}],
+    }
+    binding = {"policyName": "asks", "validationActions": ["Deny"]}
+    for plural, spec in (("policies", policy), ("policybindings", binding)):
+        path = f"/apis/admissionregistration.k8s.io/v1/validatingadmission{plural}"
+        assert server.request("POST", path, {"metadata": {"name": "asks"}, "spec": spec})[0] == 201
+    path = "/api/v1/namespaces/default/configmaps?dryRun=All"
+    until(lambda: server.request("POST", path, {"metadata": {"name": "a"}})[0], 422)
+    asked = webhook.reviews[-1]["spec"]["resourceAttributes"]
+    assert [asked[key]["requirements"] for key in ("fieldSelector", "labelSelector")] == [
+        [{"key": "spec.nodeName", "operator": "In", "values": ["n"]}],
+        [{"key": "app", "operator": "In", "values": ["web"]}],
+    ]
+
+
 def test_authorization_config_is_reloaded(server: ApiServerProcess) -> None:
     file = server.directory / "authorization.yaml"
     config = yaml.safe_load(file.read_text())

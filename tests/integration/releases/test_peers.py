@@ -294,7 +294,8 @@ def test_authorization_webhooks(servers, peer):
             "nonResourceAttributes": {"path": "/a", "verb": "get"},
         }
         result = session.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec})
-        return [result["status"].get(each) for each in ("allowed", "denied", "reason")]
+        verdict = [result["status"].get(each) for each in ("allowed", "denied", "reason")]
+        return verdict, "evaluationError" in result["status"]
 
     assert differences(servers, edits(review, SEED, PAIRS), outcome) == {}
 

@@ -3,11 +3,14 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go.
 """
 
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.fields import FieldSelector, Term
+from pybernetes.machinery.labels import Requirement, Selector
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import memoized
 
@@ -17,7 +20,8 @@ from .grants import Access
 SELECTOR_VERBS = frozenset({"list", "watch", "deletecollection"})
 """Verbs whose selectors are part of the authorization attributes."""
 _NAME_FIELD = "metadata.name"
-_IGNORED_SELECTOR_ERROR = "spec.resourceAttributes.{} ignored due to parse error"
+
+T = TypeVar("T")
 
 
 def access_to(
@@ -58,31 +62,47 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
         namespace=trees.text_at(attributes, "namespace"),
         name=trees.text_at(attributes, "name"),
     )
-    by_fields = access.fields
-    by_labels = access.labels
-    if selector := trees.at(attributes, "fieldSelector"):
+    terms = _requirements(attributes, "fieldSelector", _parse_fields, errors)
+    requirements = _requirements(attributes, "labelSelector", _parse_labels, errors)
+    return replace(access, fields=FieldSelector(terms), labels=Selector(requirements)), errors
+
+
+def _requirements(
+    attributes: Json, key: str, parse: Callable[[str | Json], Sequence[T]], errors: list[str]
+) -> tuple[T, ...]:
+    """Return the valid requirements of a selector. If there are others, append to `errors`.
+
+    `parse` reads a raw selector or one requirement. Kubernetes: `BuildEvaluationError`.
+    """
+    raw = trees.text_at(attributes, f"{key}.rawSelector")
+    parts = [raw] if raw else trees.list_at(attributes, f"{key}.requirements")
+    valid: list[T] = []
+    has_invalid = False
+    for part in parts:
         try:
-            raw = trees.text_at(selector, "rawSelector")
-            terms = tuple(map(_parse_field_requirement, trees.list_at(selector, "requirements")))
-            by_fields = fields.parse(raw) if raw else FieldSelector(terms)
+            valid += parse(part)
         except (BadRequest, ValueError):
-            errors.append(_IGNORED_SELECTOR_ERROR.format("fieldSelector"))
-    if selector := trees.at(attributes, "labelSelector"):
-        try:
-            raw = trees.text_at(selector, "rawSelector")
-            label_selector = {"matchExpressions": trees.list_at(selector, "requirements")}
-            by_labels = labels.parse(raw) if raw else labels.from_label_selector(label_selector)
-        except BadRequest:
-            errors.append(_IGNORED_SELECTOR_ERROR.format("labelSelector"))
-    return replace(access, fields=by_fields, labels=by_labels), errors
+            has_invalid = True
+    if has_invalid:
+        extent = "partially ignored" if valid else "ignored"
+        errors.append(f"spec.resourceAttributes.{key} {extent} due to parse error")
+    return tuple(valid)
 
 
-def _parse_field_requirement(requirement: Json) -> Term:
-    values: list[str] = requirement.get("values") or []
-    operator = requirement.get("operator")
+def _parse_fields(part: str | Json) -> Sequence[Term]:
+    if isinstance(part, str):
+        return fields.parse(part).terms
+    values: list[str] = part.get("values") or []
+    operator = part.get("operator")
     if operator not in ("In", "NotIn") or len(values) != 1:
         raise ValueError("a field selector requirement must be In or NotIn with exactly one value")
-    return Term(requirement.get("key", ""), values[0], is_negated=operator == "NotIn")
+    return [Term(part.get("key", ""), values[0], is_negated=operator == "NotIn")]
+
+
+def _parse_labels(part: str | Json) -> Sequence[Requirement]:
+    if isinstance(part, str):
+        return labels.parse(part).requirements
+    return labels.from_label_selector({"matchExpressions": [part]}).requirements
 
 
 @memoized

@@ -39,6 +39,8 @@ class Verdict:
     reason: str = ""
     denied: bool = False
     """An explicit deny, which ends the chain. Neither allowed nor denied means no opinion."""
+    error: str = ""
+    """Why an authorizer could not decide, for example because its webhook is down."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,12 +24,12 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
 
 from ...auth.authn import User
-from ...auth.authz import Authorizers, denial_error
+from ...auth.authz import Authorizers, refusal_error
 from ...core.audit.event import REQUEST as REQUEST_LEVEL
 from ...core.audit.event import RESPONSE as RESPONSE_LEVEL
 from ...core.audit.event import Event, RequestInfo
 from ...core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
-from ...core.auth.grants import Access
+from ...core.auth.grants import Access, Verdict
 from ...core.request_notes import RequestNotes
 from ...wire import protobuf
 from ...wire.messages import Answer, Request, Response, Upgrade
@@ -89,11 +89,11 @@ class Auditor:
             event.impersonate(user, constraint)
 
     async def check(self, authorizers: Authorizers, user: User, access: Access) -> None:
-        """Authorize the request and record the decision. Raises Forbidden."""
+        """Authorize the request and record the decision. Raises Forbidden, Internal."""
         verdict = await authorizers.authorize(user, access)
-        self._record_authorization(verdict.reason, is_allowed=verdict.allowed)
+        self._record_authorization(verdict)
         if not verdict.allowed:
-            raise denial_error(user, access, verdict.reason)
+            raise refusal_error(user, access, verdict)
 
     def record_rpc_body(self, body: bytes, *, is_patch: bool) -> None:
         """Record the body of an authorized gRPC call.
@@ -113,13 +113,17 @@ class Auditor:
             decoded = decode_body(body, media_type="", is_response=True) if records_body else None
             event.record_response(code, decoded)
 
-    def _record_authorization(self, reason: str, *, is_allowed: bool) -> None:
+    def _record_authorization(self, verdict: Verdict) -> None:
         """Record the authorization decision and its reason."""
         event = CURRENT.get()
-        if event is not None:
-            decision = "allow" if is_allowed else "forbid"
+        if event is None:
+            return
+        if verdict.error:
+            event.annotations.setdefault(f"{AUTHORIZATION}/reason", "internal error")
+        else:
+            decision = "allow" if verdict.allowed else "forbid"
             event.annotations.setdefault(f"{AUTHORIZATION}/decision", decision)
-            event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
+            event.annotations.setdefault(f"{AUTHORIZATION}/reason", verdict.reason)
 
     def record_unauthenticated_http(
         self, request: Request, access: Access, api_version: str
