@@ -68,6 +68,18 @@ def prepare_metadata_for_create(
     metadata["creationTimestamp"] = timestamps.format(now)
 
 
+def generated_name_conflict(resource: Resource, name: str) -> errors.AlreadyExists:
+    """Return the error for the last of several generated names that were all taken.
+
+    Kubernetes: `NewGenerateNameConflict`.
+    """
+    taken = errors.already_exists(resource, name)
+    return errors.AlreadyExists(
+        f"{taken.message}, the server was not able to generate a unique name for the object",
+        details={**taken.details, "retryAfterSeconds": 1},
+    )
+
+
 def clear_deletion(obj: Json) -> None:
     """Remove, in place, the marks of a deletion from an object that is POSTed.
 

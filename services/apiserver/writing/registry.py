@@ -96,9 +96,11 @@ class Registry:
     async def admit(self, attributes: Attributes) -> None:
         """Run admission for a request that stores no object: a binding, eviction or connect."""
         stages = self._admission.of(attributes.verb, attributes.resource, attributes.subresource)
-        if stages:
+        try:
             await stages.admit(attributes)
             await stages.validate(attributes)
+        finally:
+            attributes.charge.end()  # releases the lock of the namespace's quotas
 
     async def create(
         self,
@@ -159,9 +161,7 @@ class Registry:
                 # As in Kubernetes, a dry run echoes the resourceVersion that it was sent.
                 raw_json = with_version(raw_json, int(sent_version))
             return Written(raw_json, is_new=True, warnings=warnings)
-        error = errors.already_exists(resource, trees.name_of(new))
-        error.message += "; the server was not able to generate a unique name for the object"
-        raise error
+        raise meta.generated_name_conflict(resource, trees.name_of(new))
 
     async def _store_new(
         self,
