@@ -28,6 +28,7 @@ from .auth.reviews import Reviews
 from .auth.tokens import TokenRequests
 from .backends.sealed_logs import SealedLogs
 from .core import meta
+from .core.auth.review_rules import is_review
 from .core.request_notes import warn_on_error
 from .core.served_resources import NOT_ALLOWED_TEXT, ServedResources, check_verb
 from .core.watching.entry import Entry
@@ -178,9 +179,11 @@ class Operations:
         if target.subresource:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         request_body = parse_body(body, media_type, resource_type.type, options.validation)
-        if self._reviews.is_review(resource_type.resource):
+        if is_review(resource_type.resource):
             decoded = normalise_body(request_body, resource_type.type, options.validation)
             with warn_on_error(decoded.warnings):
+                if self._reviews.need_admission:
+                    await self._subresources.admit(target, decoded.tree, options)
                 review = await self._reviews.evaluate(
                     resource_type.resource, target.namespace, decoded.tree, user, options.manager
                 )

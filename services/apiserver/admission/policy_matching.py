@@ -26,6 +26,7 @@ from ..core.admission.policies.hooks import Binding, Hook, Hooks
 from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.admission.policies.params import ParamFault, params_of
 from ..core.admission.policies.validating import ValidatingPolicy
+from ..core.auth.review_rules import is_review
 from ..core.watching.selection import Selection
 from ..core.webhooks.reviews import resource_fields, user_info
 from ..core.writing import versions
@@ -84,8 +85,11 @@ class Cases(Generic[P]):
         self._hooks = None
 
     def handles(self, target: RequestTarget) -> bool:
-        """Return whether any policy matches the verb, resource and subresource."""
-        return bool(self._invocations(target))
+        """Return whether any policy matches the verb, resource and subresource.
+
+        None matches a review, so that a broken policy cannot block authorization.
+        """
+        return not is_review(target.resource) and bool(self._invocations(target))
 
     def _invocations(self, target: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
         """Return the policies whose rules match; they are compiled again after any change."""

@@ -18,7 +18,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.types import Type
 
-from ..core import strategies, trees
+from ..core import request_notes, strategies, trees
 from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.rules.expressions import Fault
 from ..wire.decode import FieldValidation, normalised
@@ -26,6 +26,7 @@ from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, misconfiguration_message, refusal
+from .webhook_calls import internal_error
 
 
 class PolicyMutator(Cases[MutatingPolicy]):
@@ -53,13 +54,16 @@ class PolicyMutator(Cases[MutatingPolicy]):
         reinvocations.begin(attributes.new, is_second=is_second_round)
         shared_variables: Json | None = None
         failures: list[str] = []
+        first_reason = ""
         # All cases are matched first, so that one policy's mutation does not select another.
         cases = [case async for case in self.matching_cases(attributes)]
+        cases.sort(key=lambda case: not case.fault)  # misconfigurations are reported first
         for case in cases:
             prefix = _denial_prefix(case)
             if case.fault:
                 if not case.hook.ignores_faults:
                     failures.append(f"{prefix}{misconfiguration_message(case)}")
+                    first_reason = first_reason or "Forbidden"
                 continue
             if shared_variables is None:
                 shared_variables = await self.shared_variables(attributes, checks)
@@ -69,8 +73,9 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 continue
             before = orjson.dumps(attributes.new)
             faults = await self._apply_policy(case, attributes, shared_variables)
-            if not case.hook.ignores_faults:
+            if faults and not case.hook.ignores_faults:
                 failures += [f"{prefix}{fault}" for fault in faults]
+                first_reason = first_reason or "Invalid"
             has_changed = orjson.dumps(attributes.new) != before
             if has_changed:
                 attributes.rounds.needs_reinvocation = True
@@ -84,7 +89,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 attributes,
                 detail="",
                 causes=failures,
-                reason="Invalid",
+                reason=first_reason,
                 code=403,
                 full_message=failures[0],
             )
@@ -121,12 +126,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
         self, mutated: Json, schema: Type, resource: Resource, attributes: Attributes
     ) -> None:
         """Replace the request's object with the mutated one, and apply defaults."""
-        tree: Json = orjson.loads(orjson.dumps(mutated))  # a deep copy
-        try:
-            # Check the object against its schema, as if a client had sent it.
-            tree = normalised(tree, schema, FieldValidation.IGNORE).tree
-        except ApiError as error:
-            raise Fault(error.message) from None
+        tree = self._decode(orjson.loads(orjson.dumps(mutated)), schema)  # a deep copy
         convert = partial(
             self.converter.convert,
             tree,
@@ -142,6 +142,25 @@ class PolicyMutator(Cases[MutatingPolicy]):
             strategy.default(converted)
         attributes.new.clear()
         attributes.new.update(converted)
+
+    def _decode(self, tree: Json, schema: Type) -> Json:
+        """Check a mutated object against its schema. Raises Fault, Internal.
+
+        Kubernetes decodes a built-in kind strictly, and an error fails the request whatever the
+        failurePolicy. Differs: unless the cluster is strict, an unknown field only gets a warning,
+        and the failurePolicy applies to other errors.
+        """
+        is_built_in = not schema.handling
+        if is_built_in and self.settings.is_strict:
+            return normalised(tree, schema, FieldValidation.STRICT, make_error=internal_error).tree
+        validation = FieldValidation.WARN if is_built_in else FieldValidation.IGNORE
+        try:
+            decoded = normalised(tree, schema, validation)
+        except ApiError as error:
+            raise Fault(error.message) from None
+        for text in decoded.warnings:
+            request_notes.warn(f"a MutatingAdmissionPolicy has set an {text}")
+        return decoded.tree
 
 
 def _denial_prefix(case: Case[MutatingPolicy]) -> str:

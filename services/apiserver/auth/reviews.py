@@ -21,16 +21,6 @@ from ..writing.ownership import set_unstored_managers
 from .authn import Authenticators, User
 from .authz import Authorizers
 
-_REVIEWS = frozenset(
-    {
-        ("authentication.k8s.io", "selfsubjectreviews"),
-        ("authentication.k8s.io", "tokenreviews"),
-        ("authorization.k8s.io", "localsubjectaccessreviews"),
-        ("authorization.k8s.io", "selfsubjectaccessreviews"),
-        ("authorization.k8s.io", "selfsubjectrulesreviews"),
-        ("authorization.k8s.io", "subjectaccessreviews"),
-    }
-)
 _SERVER_SET_METADATA = (
     "uid",
     "creationTimestamp",
@@ -44,15 +34,21 @@ class Reviews:
     """Serves the review APIs of authentication.k8s.io and authorization.k8s.io."""
 
     def __init__(
-        self, authenticators: Authenticators, authorizers: Authorizers, clock: Clock
+        self,
+        authenticators: Authenticators,
+        authorizers: Authorizers,
+        clock: Clock,
+        *,
+        need_admission: bool,
     ) -> None:
+        self.need_admission = need_admission
+        """Whether admission webhooks are called for reviews, as in Kubernetes before 1.37.
+
+        Differs: only a strict cluster calls them.
+        """
         self._authenticators = authenticators
         self._authorizers = authorizers
         self._clock = clock
-
-    def is_review(self, resource: Resource) -> bool:
-        """Return whether a resource is a review."""
-        return (resource.group, resource.plural) in _REVIEWS
 
     async def evaluate(
         self,

@@ -1,4 +1,4 @@
-"""A strict API server, like kube-apiserver, decodes the request that a webhook sends back."""
+"""A strict API server treats admission webhooks as kube-apiserver does."""
 
 import base64
 
@@ -10,6 +10,20 @@ from tests.support.webhook_server import WebhookServer
 
 HOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 SECRETS = "/api/v1/namespaces/default/secrets"
+
+
+def register(server, webhook, *resources):
+    bundle = base64.b64encode(webhook.files.ca.read_bytes()).decode()
+    rule = {"apiGroups": ["*"], "apiVersions": ["v1"], "resources": resources}
+    hook = {
+        "name": "check.example.com",
+        "clientConfig": {"url": webhook.url, "caBundle": bundle},
+        "rules": [rule | {"operations": ["CREATE"]}],
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    configuration = {"metadata": {"name": "check"}, "webhooks": [hook]}
+    assert server.request("POST", HOOKS, configuration)[0] == 201
 
 
 def allow_with_echo(_path, review):
@@ -28,16 +42,41 @@ def test_a_malformed_echo_fails_only_on_a_strict_server(tmp_path, strict, status
         return server.request("POST", f"{SECRETS}?dryRun=All", {"metadata": {"name": name}})[0]
 
     with server.running(), WebhookServer(tmp_path / "webhook", allow_with_echo) as webhook:
-        bundle = base64.b64encode(webhook.files.ca.read_bytes()).decode()
-        rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}
-        hook = {
-            "name": "echo.example.com",
-            "clientConfig": {"url": webhook.url, "caBundle": bundle},
-            "rules": [rule | {"operations": ["CREATE"]}],
-            "sideEffects": "None",
-            "admissionReviewVersions": ["v1"],
-        }
-        configuration = {"metadata": {"name": "echo"}, "webhooks": [hook]}
-        assert server.request("POST", HOOKS, configuration)[0] == 201
+        register(server, webhook, "secrets")
         until(lambda: create("sound") == 201 and webhook.requests)
         assert create("malformed") == status
+
+
+@pytest.mark.parametrize(
+    ("flags", "status"),
+    [
+        (("--strict=true",), 500),
+        (("--strict=false",), 201),
+        (("--strict=true", "--emulated-version=1.37"), 201),
+    ],
+)
+def test_a_broken_webhook_blocks_reviews_on_a_strict_server_before_1_37(tmp_path, flags, status):
+    server = ApiServerProcess(tmp_path, "pybernetes", flags=flags)
+    (tmp_path / "webhook").mkdir()
+    attributes = {"resourceAttributes": {"verb": "get", "namespace": "default"}}
+    reviews = {
+        "authentication.k8s.io/v1/tokenreviews": {"spec": {"token": "a"}},
+        "authentication.k8s.io/v1/selfsubjectreviews": {},
+        "authorization.k8s.io/v1/selfsubjectaccessreviews": {"spec": attributes},
+        "authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews": {
+            "spec": attributes | {"user": "jo"}
+        },
+    }
+
+    def statuses():
+        return {server.request("POST", f"/apis/{path}", body)[0] for path, body in reviews.items()}
+
+    with server.running(), WebhookServer(tmp_path / "webhook", lambda *_: (500, "down")) as webhook:
+        register(server, webhook, "*")
+        secret = {"metadata": {"name": "a"}}
+        until(lambda: server.request("POST", f"{SECRETS}?dryRun=All", secret)[0], 500)
+        assert statuses() == {status}
+        webhook.answer = lambda _, review: (
+            review | {"response": {"uid": review["request"]["uid"], "allowed": True}}
+        )
+        assert statuses() == {201}

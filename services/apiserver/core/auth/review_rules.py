@@ -1,4 +1,4 @@
-"""Validation of SubjectAccessReviews.
+"""Which resources are reviews, and validation of SubjectAccessReviews.
 
 Each validator yields `Causes`: one error for each invalid field.
 
@@ -7,7 +7,7 @@ Source: Kubernetes pkg/apis/authorization/validation.
 
 from collections.abc import Iterable
 
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
 from ..rules import checks
@@ -15,6 +15,21 @@ from ..rules.checks import Causes
 
 _NON_RESOURCE_ATTRIBUTES = "spec.nonResourceAttributes"
 _RESOURCE_ATTRIBUTES = "spec.resourceAttributes"
+_REVIEWS = frozenset(
+    {
+        ("authentication.k8s.io", "selfsubjectreviews"),
+        ("authentication.k8s.io", "tokenreviews"),
+        ("authorization.k8s.io", "localsubjectaccessreviews"),
+        ("authorization.k8s.io", "selfsubjectaccessreviews"),
+        ("authorization.k8s.io", "selfsubjectrulesreviews"),
+        ("authorization.k8s.io", "subjectaccessreviews"),
+    }
+)
+
+
+def is_review(resource: Resource) -> bool:
+    """Return whether a resource is a review, which is answered and never stored."""
+    return (resource.group, resource.plural) in _REVIEWS
 
 
 def validate_self(review: Json) -> Causes:

@@ -48,12 +48,13 @@ def labels(name: str, expression: str, reinvocation: str = "Never") -> tuple[Jso
     return policy(kind, name, mutations=[mutation], reinvocationPolicy=reinvocation)
 
 
-def chain(*policies: tuple[Json, Json]) -> Chain:
+def chain(*policies: tuple[Json, Json], is_strict: bool = False) -> Chain:
     objects = Objects(NAMESPACE, *(tree for pair in policies for tree in pair))
     settings = PolicySettings(
         objects=objects,
         resources=ServedResources(scheme.load()),
         authorizers=lambda: Authorizers(()),
+        is_strict=is_strict,
     )
     return Chain((MutatingAdmissionPolicy(settings),), (ValidatingAdmissionPolicy(settings),))
 
@@ -127,3 +128,53 @@ async def test_audit_annotation_lists_the_first_fifty_failures() -> None:
     )
     (text,) = notes.annotations.values()
     assert [each["expressionIndex"] for each in json.loads(text)] == list(range(50))
+
+
+def adding(path: str, value: str, **spec: Any) -> tuple[Json, Json]:
+    """Return a policy whose JSON patch adds a value, which is given in CEL."""
+    text = f"[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]"
+    mutation = {"patchType": "JSONPatch", "jsonPatch": {"expression": text}}
+    return policy("MutatingAdmissionPolicy", "adds", mutations=[mutation], **spec)
+
+
+@pytest.mark.parametrize(
+    ("path", "error"),
+    [("/colour", 'strict decoding error: unknown field "colour"'), ("/data", "cannot unmarshal")],
+)
+async def test_a_patch_that_breaks_the_schema_cannot_be_ignored_in_a_strict_cluster(
+    path: str, error: str
+) -> None:
+    ignored = adding(path, "'red'", failurePolicy="Ignore")
+    assert (await admit(chain(ignored))).keys() == {"apiVersion", "kind", "metadata"}
+    with pytest.raises(ApiError, match=f"^Internal error occurred: .*{error}") as caught:
+        await admit(chain(ignored, is_strict=True))
+    assert caught.value.http_code == 500
+
+
+async def test_a_patch_of_an_unknown_field_gets_a_warning() -> None:
+    notes = request_notes.begin()
+    await admit(chain(adding("/colour", "'red'")))
+    assert notes.warnings == ['a MutatingAdmissionPolicy has set an unknown field "colour"']
+
+
+async def test_a_failed_mutation_is_invalid_and_a_misconfigured_policy_forbidden() -> None:
+    failing = adding("/data", "object.missing")
+    missing_kind = {"apiVersion": "example.com/v1", "kind": "Missing"}
+    misconfigured = policy("MutatingAdmissionPolicy", "later", paramKind=missing_kind)
+    for policies, reason, start in (
+        ([failing], "Invalid", "policy 'adds' with binding 'adds' denied request: "),
+        ([failing, misconfigured], "Forbidden", 'policy "later" denied request: failed to conf'),
+    ):
+        with pytest.raises(ApiError, match=f"^{start}") as caught:
+            await admit(chain(*policies))
+        status = caught.value.to_status()
+        assert (status["code"], status["reason"]) == (403, reason)
+        assert len(status["details"]["causes"]) == len(policies)
+
+
+def test_no_policy_applies_to_a_review() -> None:
+    everything = {"resourceRules": [{key: ["*"] for key in RULE}]}
+    admission_chain = chain(policy("ValidatingAdmissionPolicy", "p", matchConstraints=everything))
+    review = admission_attributes("TokenReview", "authentication.k8s.io/v1")
+    assert admission_chain.of("create", admission_attributes("Secret").resource)
+    assert not admission_chain.of("create", review.resource)
