@@ -24,7 +24,7 @@ from ..core.served_resources import ServedResources
 from ..wire.messages import JSON_TYPE, Request, Response
 from ..wire.negotiate import AGGREGATED, PROTOBUF_TYPE, Form
 from ..wire.negotiate import form as negotiate_form
-from .health import CHECKS, Health
+from .health import Health
 from .openid import CONFIGURATION, KEYS
 from .render import response as render_response
 from .static_documents import NO_CACHE, DocumentCache
@@ -226,7 +226,7 @@ class Documents:
             # For example, /apis/apps/v1 and /apis/apps.
             yield f"/{root_path(group, version)}"
             yield f"/{root_path(group)}"
-        for endpoint, checks in CHECKS.items():
+        for endpoint, checks in self.health.checks.items():
             yield f"/{endpoint}"
             yield from (f"/{endpoint}/{check}" for check in checks)
 

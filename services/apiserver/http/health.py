@@ -54,6 +54,7 @@ CHECKS: Mapping[str, tuple[str, ...]] = {
     ),
 }
 """The checks of each endpoint, in order."""
+_KMS_CHECK = "kms-providers"
 
 log = get_logger("health")
 
@@ -65,12 +66,20 @@ class Health:
         self,
         store_revision: Callable[[], Awaitable[int]],
         wait_for_cache: Callable[[int, float], Awaitable[bool]],
+        kms_problem: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
-        """Take the two functions that probe the storage.
+        """Take the functions that probe the storage.
 
         `store_revision()` asks the store for its current revision. `wait_for_cache(revision,
-        timeout_s)` returns whether the watch caches reach that revision in time.
+        timeout_s)` returns whether the watch caches reach that revision in time. With
+        `kms_problem`, which returns why a KMS plugin is unhealthy, there is a further check.
         """
+        self.checks = dict(CHECKS)
+        """The checks of each endpoint."""
+        if kms_problem is not None:
+            for endpoint in ("healthz", "readyz"):  # not livez: a restart would repair no plugin
+                self.checks[endpoint] += (_KMS_CHECK,)
+        self._kms_problem = kms_problem
         self._store_revision = store_revision
         self._wait_for_cache = wait_for_cache
         self._is_stopping = False
@@ -78,9 +87,9 @@ class Health:
         """How often a scrape has seen each result, by check, endpoint and status."""
 
     @classmethod
-    def of(cls, caches: Caches) -> "Health":
+    def of(cls, caches: Caches, kms_problem: Callable[[], Awaitable[str]] | None) -> "Health":
         """Return the health of a server with these caches."""
-        return cls(caches.barrier.revision, caches.wait_for)
+        return cls(caches.barrier.revision, caches.wait_for, kms_problem)
 
     def stop(self) -> None:
         """Fail readiness, so that load balancers stop sending requests."""
@@ -89,7 +98,7 @@ class Health:
     async def respond(self, path: str, request: Request) -> Response | None:
         """Serve `livez`, `readyz/etcd` and so on; None if there is no such check."""
         endpoint, _, check = path.strip("/").partition("/")
-        names = CHECKS[endpoint]
+        names = self.checks[endpoint]
         if check:
             return await self._respond_to_check(check) if check in names else None
         excluded = [name for name in request.query.all("exclude") if name]
@@ -106,12 +115,12 @@ class Health:
 
         Unlike in Kubernetes, each scrape runs the checks itself, and only these runs are counted.
         """
-        problems = await self._run_checks(list(CHECKS["readyz"]))
+        problems = await self._run_checks(list(self.checks["readyz"]))
         # Each sample is its label values and 1 or 0, such as `(("etcd", "readyz"), 1)`.
         states = [
             ((name, endpoint), int(name not in problems))
-            for endpoint in CHECKS
-            for name in CHECKS[endpoint]
+            for endpoint, names in self.checks.items()
+            for name in names
         ]
         self._result_counts.update(
             (*labels, "success" if is_up else "error") for labels, is_up in states
@@ -137,11 +146,13 @@ class Health:
     async def _run_checks(self, checks: list[str]) -> dict[str, str]:
         """Return the failure messages by check name.
 
-        Only the store checks, `informer-sync` and `shutdown` can fail. All others always pass.
+        Only the checks of the store and of KMS, `informer-sync` and `shutdown` can fail.
         """
         problems: dict[str, str] = {}
         if any(name in _STORE_CHECKS or name == "informer-sync" for name in checks):
             problems = await self._check_storage(includes_cache="informer-sync" in checks)
+        if self._kms_problem and _KMS_CHECK in checks and (problem := await self._kms_problem()):
+            problems[_KMS_CHECK] = problem
         if self._is_stopping:
             problems["shutdown"] = "process is shutting down"
         return {name: problems[name] for name in checks if name in problems}

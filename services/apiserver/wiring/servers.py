@@ -116,9 +116,14 @@ def build_servers(
 
 def _build_documents(base: Foundation) -> Documents:
     local_targets = metrics_targets.parse(base.config.metrics_targets)
+    encryption = base.etcd.encryption
+    kms_problem = None
+    may_gain_plugins = base.config.encryption_provider_config_automatic_reload
+    if encryption is not None and (encryption.plugins_in_use or may_gain_plugins):
+        kms_problem = encryption.kms_problem
     return Documents(
         resources=base.served,
-        health=Health.of(base.caches),
+        health=Health.of(base.caches, kms_problem),
         clock=base.clock,
         metrics=base.worker.metrics,
         targets=partial(scrape_targets, local_targets, base.caches),

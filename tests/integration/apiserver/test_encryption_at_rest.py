@@ -3,6 +3,7 @@
 import base64
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import yaml
 
 from pybernetes.services.apiserver.storage.etcd import Etcd
 from tests.support.apiserver_process import ApiServerProcess
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.core
 
@@ -81,3 +83,29 @@ async def test_secrets_are_encrypted_and_keys_rotated(
     server.kill("apiserver")
     server.start_apiserver()
     assert len(server.request("GET", PATH)[1]["items"]) == 2
+
+
+def test_an_absent_kms_plugin_fails_readiness_but_not_liveness(tmp_path: Path) -> None:
+    kms = {"apiVersion": "v2", "name": "it", "endpoint": f"unix://{tmp_path}/absent.sock"}
+    configuration = {
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [{"kms": kms}]}],
+    }
+    file = tmp_path / "encryption.yaml"
+    file.write_text(yaml.safe_dump(configuration))
+    server = ApiServerProcess(
+        tmp_path, "pybernetes", flags=(f"--encryption-provider-config={file}",)
+    )
+
+    def failed_checks(path: str) -> list[str]:
+        with closing(server.connect()) as connection:
+            connection.request("GET", path)
+            lines = connection.getresponse().read().decode().splitlines()
+        return [line.split()[0] for line in lines if line.startswith("[-]")]
+
+    with server.running():
+        until(lambda: failed_checks("/readyz"), ["[-]kms-providers"])
+        assert (failed_checks("/healthz"), failed_checks("/livez")) == (["[-]kms-providers"], [])
+        secret = {"metadata": {"name": "a"}}
+        assert server.request("POST", "/api/v1/namespaces/default/secrets", secret)[0] == 500

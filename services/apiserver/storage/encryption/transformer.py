@@ -67,6 +67,17 @@ class Transformer:
         for plugin in self._kms_plugins.values():
             await plugin.close()
 
+    @property
+    def plugins_in_use(self) -> list[Kms]:
+        """The KMS plugins of the current configuration."""
+        ciphers = (entry.cipher for _, entries in self._rules for entry in entries)
+        return list(dict.fromkeys(cipher for cipher in ciphers if isinstance(cipher, Kms)))
+
+    async def kms_problem(self) -> str:
+        """Return why the KMS plugins in use are unhealthy, or "" if all are healthy."""
+        problems = [await plugin.health_problem() for plugin in self.plugins_in_use]
+        return "; ".join(filter(None, problems))
+
     async def seal(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
         """Encrypt the values of a transaction. Raises Internal."""
         sealed_values = {}

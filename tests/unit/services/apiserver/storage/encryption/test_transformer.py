@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -100,13 +101,20 @@ class Plugin(pb_grpc.KeyManagementServiceServicer):
 
     key_id = "1"
     decrypted = 0
-    healthz = "ok"
+
+    def __init__(self) -> None:
+        self.status: dict[str, Any] = {}
+        """Fields that replace those of a correct StatusResponse."""
+        self.encrypted: dict[str, Any] = {}
+        """Likewise for the EncryptResponse."""
 
     async def Status(self, request: pb.StatusRequest, context: object) -> pb.StatusResponse:
-        return pb.StatusResponse(version="v2", healthz=self.healthz, key_id=self.key_id)
+        fields = {"version": "v2", "healthz": "ok", "key_id": self.key_id}
+        return pb.StatusResponse(**fields | self.status)
 
     async def Encrypt(self, request: pb.EncryptRequest, context: object) -> pb.EncryptResponse:
-        return pb.EncryptResponse(ciphertext=request.plaintext[::-1], key_id=self.key_id)
+        fields = {"ciphertext": request.plaintext[::-1], "key_id": self.key_id}
+        return pb.EncryptResponse(**fields | self.encrypted)
 
     async def Decrypt(self, request: pb.DecryptRequest, context: object) -> pb.DecryptResponse:
         self.decrypted += 1
@@ -155,13 +163,13 @@ async def test_writes_survive_three_minutes_of_a_failing_kms_plugin(
     async with AsyncExitStack() as stack:
         stack.push_async_callback(writer.close)
         await encrypt(writer)
-        servicer.healthz = "updating"
+        servicer.status = {"key_id": ""}
         clock.advance(179)
         assert await writer.open(PATH, await encrypt(writer)) == (b"value", "")
         clock.advance(1)
-        with pytest.raises(Internal, match="KMS provider it: .*updating"):
+        with pytest.raises(Internal, match="KMS provider it: keyID is empty"):
             await encrypt(writer)
-        servicer.healthz = "ok"
+        servicer.status = {}
         clock.advance(2)
         assert await writer.open(PATH, await encrypt(writer)) == (b"value", "")
 
@@ -178,3 +186,39 @@ async def test_an_absent_kms_plugin_makes_objects_unreadable(
         returned, fault = await reader.open(PATH, data)
     assert returned == data
     assert "KMS provider it: failed to decrypt DEK" in fault
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("status", "encrypted", "problem", "can_write"),
+    [
+        ({"healthz": "updating"}, {}, "got unexpected healthz status: updating", True),
+        ({"version": "v1"}, {}, "expected KMSv2 API version v2, got v1", True),
+        ({"key_id": "k" * 1025}, {}, "keyID is 1025 bytes", False),
+        ({}, {"key_id": "2"}, "different key IDs", False),
+        ({}, {"ciphertext": b""}, "encrypted DEK source is empty", False),
+        ({}, {"annotations": {"local": b""}}, "not a fully qualified domain name", False),
+        ({}, {"annotations": {"a.b": bytes(32_766)}}, "annotations is 32769", False),
+    ],
+)
+async def test_a_kms_plugin_that_breaks_the_protocol_is_unhealthy_until_it_recovers(
+    plugin: tuple[Plugin, str],
+    status: dict[str, Any],
+    encrypted: dict[str, Any],
+    problem: str,
+    can_write: bool,
+) -> None:
+    servicer, address = plugin
+    servicer.status = status
+    servicer.encrypted = encrypted
+    clock = FakeClock()
+    writer = make_transformer(Provider("kms", "it", endpoint=address), PLAIN, clock=clock)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(writer.close)
+        assert problem in await writer.kms_problem()
+        with nullcontext() if can_write else pytest.raises(Internal, match=problem):
+            await encrypt(writer)
+        servicer.status = servicer.encrypted = {}
+        clock.advance(2)
+        assert await writer.kms_problem() == ""
+        assert await writer.open(PATH, await encrypt(writer)) == (b"value", "")
