@@ -104,11 +104,13 @@ def external_authenticators(
     if file := options.authentication_config:
         if options.oidc_issuer_url:
             raise ValueError("authentication-config file and oidc-* flags are mutually exclusive")
-        # `anonymous` is read only now. The issuers are read again whenever the file changes.
+        # The issuers are read again whenever the file changes, but `anonymous` must stay.
         _, anonymous = _read_config_file(file, options, own_issuers)
 
         def build_authenticator() -> OpenIdTokens:
-            issuers, _ = _read_config_file(file, options, own_issuers)
+            issuers, new_anonymous = _read_config_file(file, options, own_issuers)
+            if new_anonymous != anonymous:
+                raise ValueError("anonymous: Forbidden: changed from initial configuration file")
             return OpenIdTokens(issuers, clock, audiences=own_audiences)
 
         reloaded = ReloadedTokens(file, build_authenticator, clock)

@@ -19,7 +19,7 @@ from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
-from ..core import trees
+from ..core import request_notes, trees
 from ..core.auth.claims import Claims, Ref, to_payload
 from ..core.auth.claims import read as read_claims
 from ..core.resources.account_volumes import TOKEN_LIFETIME_S as PROJECTED_LIFETIME_S
@@ -46,6 +46,8 @@ TOKEN_REQUEST = Resource(
     "authentication.k8s.io", "v1", "TokenRequest", "tokenrequests", namespaced=True
 )
 _INVALIDATED = "service account token has been invalidated"
+_ISSUED_ID_ANNOTATION = "authentication.kubernetes.io/issued-credential-id"
+"""In the audit log, this links the request for a token to the requests that use it."""
 _BINDABLE_PLURALS = {"Pod": "pods", "Node": "nodes", "Secret": "secrets"}
 
 
@@ -99,8 +101,8 @@ class TokenRequests:
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
         _check_request(request, _ref_to(account))
         audiences = tuple(trees.list_at(request, "spec.audiences")) or self._audiences
-        lifetime_s = min(trees.int_at(request, "spec.expirationSeconds"), self._lifetime_max_s)
         bound_refs = await self._bound_refs(request, namespace, name)
+        lifetime_s = self._lifetime_s(trees.int_at(request, "spec.expirationSeconds"))
         issued_s = int(self._clock.now().timestamp())
         expires_s = issued_s + lifetime_s
         # A pod's default projected token is recognised by its odd lifetime of 3607 s. The response
@@ -121,6 +123,7 @@ class TokenRequests:
             account=_ref_to(account),
             **bound_refs,
         )
+        request_notes.annotate(_ISSUED_ID_ANNOTATION, f"JTI={claims.id}")
         status = {
             "token": self._signer.sign(to_payload(claims)),
             "expirationTimestamp": _format_unix_time(expires_s),
@@ -141,6 +144,14 @@ class TokenRequests:
             "spec": spec,
             "status": status,
         }
+
+    def _lifetime_s(self, requested_s: int) -> int:
+        """Return a token's lifetime, and warn the client if it is less than requested."""
+        max_s = self._lifetime_max_s
+        if requested_s > max_s:
+            text = f"requested expiration of {requested_s} seconds shortened to {max_s} seconds"
+            request_notes.warn(text)
+        return min(requested_s, max_s)
 
     async def _bound_refs(self, request: Json, namespace: str, account_name: str) -> dict[str, Ref]:
         """Return references to the bound object and, for a pod, to its node.

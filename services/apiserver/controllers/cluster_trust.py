@@ -123,6 +123,7 @@ def published_data(
         "requestheader-allowed-names": options.requestheader_allowed_names,
         "requestheader-extra-headers-prefix": options.requestheader_extra_headers_prefix,
         "requestheader-group-headers": options.requestheader_group_headers,
+        "requestheader-uid-headers": options.requestheader_uid_headers,
         "requestheader-username-headers": options.requestheader_username_headers,
     }
     front_proxy_ca = options.requestheader_client_ca_file.read_text(errors="replace")

@@ -153,6 +153,27 @@ async def test_authentication_config_is_reloaded(
     await eventually(username, "new:jo@acme.io")  # the file is polled once per second
 
 
+@pytest.mark.parametrize("change", [{"anonymous": {"enabled": False}}, {"colour": "red"}])
+async def test_a_reload_that_is_invalid_or_changes_anonymous_access_is_refused_whole(
+    providers: list[IdentityProvider], tmp_path: Path, change: dict[str, Any]
+) -> None:
+    file = tmp_path / "file.yaml"
+    clock = FakeClock(datetime.now(UTC))
+    tree = settings(providers)
+    file.write_text(yaml.safe_dump(tree))
+    async with AsyncExitStack() as stack:
+        tokens, _ = external_authenticators(
+            AuthenticationOptions(authentication_config=file), clock, API_AUDIENCE, stack
+        )
+        authenticators = Authenticators(tokens, [API_AUDIENCE])
+        tree["jwt"][1]["claimMappings"]["username"]["prefix"] = "new:"
+        for content, username in ((tree | change, "jo@acme.io"), (tree, "new:jo@acme.io")):
+            file.write_text(yaml.safe_dump(content))
+            clock.advance(2)
+            token = providers[1].token(aud="c", email="jo@acme.io", jti=username)
+            assert (await authenticators.identify(token, ())).user.name == username
+
+
 @pytest.mark.parametrize("key_name", ["same", ""])
 async def test_key_rotated_with_the_same_kid_is_refetched(
     providers: list[IdentityProvider], tmp_path: Path, key_name: str

@@ -20,6 +20,8 @@ LISTS = (
     "requestheader-username-headers",
 )
 """The keys whose values are JSON lists of strings."""
+UID_HEADERS = "requestheader-uid-headers"
+"""Another such key, which exists only if a server has the flag of that name."""
 
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
@@ -44,8 +46,8 @@ def with_proxies(
 ) -> dict[str, str]:
     """Add a front proxy CA and its request header settings to the ConfigMap data.
 
-    `lists` has the server's value for each key of LISTS. No allowed names means any name is
-    allowed.
+    `lists` has the server's value for each key of LISTS, and optionally for UID_HEADERS. No allowed
+    names means any name is allowed.
     """
     trust_data = dict(data)
     trust_data[REQUEST_HEADER_CA] = data[REQUEST_HEADER_CA].rstrip("\n") + "\n" + ca_pem
@@ -57,6 +59,8 @@ def with_proxies(
             trust_data[key] = _format_list(dict.fromkeys(merged))
         else:
             trust_data[key] = _format_list(())  # any name is allowed
+    if uid_headers := list(lists.get(UID_HEADERS, ())):
+        trust_data[UID_HEADERS] = _format_list(_unique_headers(["X-Remote-Uid", *uid_headers]))
     return trust_data
 
 
@@ -82,9 +86,10 @@ def combined(
         if valid_certificates:
             trust_data[key] = "".join(f"{certificate}\n" for certificate in valid_certificates)
     if REQUEST_HEADER_CA in trust_data:
-        for key in LISTS:
+        for key in (*LISTS, UID_HEADERS):
             merged = [*_parse_list(data.get(key, "")), *_parse_list(local.get(key, ""))]
-            trust_data[key] = _format_list(dict.fromkeys(merged))
+            if merged or key != UID_HEADERS:
+                trust_data[key] = _format_list(dict.fromkeys(merged))
     return trust_data
 
 

@@ -63,3 +63,13 @@ def test_front_proxy_ca_and_headers_are_added() -> None:
     assert data["requestheader-username-headers"] == '["X-Remote-User","X-Name"]'
     lists["requestheader-allowed-names"] = []
     assert trust.with_proxies(server_trust, "B\n", lists)["requestheader-allowed-names"] == "[]"
+
+
+def test_uid_headers_are_published_once_a_server_has_them() -> None:
+    lists: dict[str, list[str]] = {key: [] for key in (*trust.LISTS, trust.UID_HEADERS)}
+    without = trust.combined({}, trust.with_proxies(LOCAL_DATA, TWO, lists), is_valid)
+    assert trust.UID_HEADERS not in without
+    lists[trust.UID_HEADERS] = ["x-remote-uid", "X-Id"]
+    data = trust.combined(without, trust.with_proxies(LOCAL_DATA, TWO, lists), is_valid)
+    assert data[trust.UID_HEADERS] == '["X-Remote-Uid","X-Id"]'
+    assert trust.combined(data, LOCAL_DATA, is_valid)[trust.UID_HEADERS] == data[trust.UID_HEADERS]
