@@ -143,14 +143,19 @@ class Performer:
         client = self._client
         if action.manager:
             client = client.with_options(field_manager=action.manager)
-        written = await client.patch(
-            type(action.obj),
-            meta.name,
-            tree,
-            meta.namespace,
-            subresource=action.subresource,
-            patch_type=PatchType.STRATEGIC if action.is_strategic else PatchType.MERGE,
-        )
+        try:
+            written = await client.patch(
+                type(action.obj),
+                meta.name,
+                tree,
+                meta.namespace,
+                subresource=action.subresource,
+                patch_type=PatchType.STRATEGIC if action.is_strategic else PatchType.MERGE,
+            )
+        except errors.ApiError as error:
+            if not isinstance(error, errors.Conflict | errors.NotFound):  # not just a stale cache
+                self._record_failure(action.events, error)
+            raise
         record_write(written, is_deleted=False)
         self._log.debug(
             "patched",

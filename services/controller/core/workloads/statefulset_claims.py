@@ -52,6 +52,26 @@ def are_terminating(statefulset: StatefulSet, ordinal: int, existing: Claims) ->
     )
 
 
+def report_terminating(
+    statefulset: StatefulSet, ordinal: int, existing: Claims
+) -> Iterator[RecordEvent]:
+    """Yield an Event for each PVC that keeps an ordinal's pod from being created.
+
+    A PVC that `whenScaled` deletes together with the old pod is expected, and gets none.
+
+    Kubernetes: `createPersistentVolumeClaims`.
+    """
+    old_pod_name = pod_name(statefulset, ordinal)
+    for name in pvc_names(statefulset, ordinal):
+        pvc = existing.get(name)
+        if pvc is None or pvc.metadata.deletion_timestamp is None:
+            continue
+        if not any(_refers_to(ref, Pod, old_pod_name) for ref in pvc.metadata.owner_references):
+            error = f"pvc {name} is being deleted"
+            message = _pod_failure_message(statefulset, ordinal, "Create", error)
+            yield RecordEvent(statefulset, "Warning", "FailedCreate", message)
+
+
 def sync_owners(
     statefulset: StatefulSet, ordinal: int, pod: Pod | None, existing: Claims
 ) -> Iterator[Patch | RecordEvent]:
@@ -90,7 +110,12 @@ def sync_owners(
         new_refs = [tree_of(ref) for ref in other_refs]
         if new_pvc_owner is not None:
             new_refs.append(controller_reference(new_pvc_owner))
-        yield Patch(pvc, {"metadata": {"ownerReferences": new_refs or None}})
+        error = f"could not update claim {name} for delete policy ownerRefs: {{error}}"
+        failure = _pod_failure_message(statefulset, ordinal, "Update", error)
+        events = WriteEvents(
+            statefulset, reason="", message="", reason_failed="FailedUpdate", message_failed=failure
+        )
+        yield Patch(pvc, {"metadata": {"ownerReferences": new_refs or None}}, events=events)
 
 
 def are_to_be_released(statefulset: StatefulSet, ordinal: int, existing: Claims) -> bool:
@@ -120,6 +145,12 @@ def _is_owned_by(desired_owner: Object | None, set_or_pod_refs: Sequence[OwnerRe
     """
     expected = [] if desired_owner is None else [(desired_owner.metadata.uid, True)]
     return [(ref.uid, bool(ref.controller)) for ref in set_or_pod_refs] == expected
+
+
+def _pod_failure_message(statefulset: StatefulSet, ordinal: int, verb: str, error: str) -> str:
+    """Return the message for a PVC's error, which Kubernetes reports as its pod's."""
+    where = f"in StatefulSet {statefulset.metadata.name}"
+    return f"{verb} Pod {pod_name(statefulset, ordinal)} {where} failed error: {error}"
 
 
 def _conflict_event(statefulset: StatefulSet, pvc_name: str) -> RecordEvent:

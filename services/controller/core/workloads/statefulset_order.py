@@ -304,6 +304,7 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
     claim_creates: list[Create] = []
     for ordinal in ordinals:
         if replicas.is_blocked(ordinal):
+            yield from statefulset_claims.report_terminating(owner, ordinal, replicas.claims)
             continue
         if needed := statefulset_claims.create_missing(owner, ordinal, replicas.claims):
             claim_creates += needed

@@ -107,8 +107,29 @@ def test_a_statefulset_waits_for_its_pod_name_and_for_its_deleted_claim(start):
     cluster.delete(Pod, "web-0", **FORCE)
     set_status(cluster, **ready(phase="Running"))
     assert cluster.names(Pod) == ["web-0"]
+    assert set(cluster.events("FailedCreate")) == {
+        "Create Pod web-1 in StatefulSet web failed error: pvc my-data-web-1 is being deleted"
+    }
     cluster.edit(PersistentVolumeClaim, "my-data-web-1", finalizers=None)
     assert cluster.names(Pod) == ["web-0", "web-1"]
+
+
+def test_a_statefulset_reports_and_retries_a_refused_change_of_a_claims_owner(start):
+    cluster = start("statefulset")
+    spec = {
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, **claim()}],
+        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete", "whenScaled": "Retain"},
+    }
+    cluster.put(StatefulSet, "web", **workload(replicas=1, **spec))
+    cluster.wait()
+    cluster.api.objects.fail("Patch", errors.Forbidden("no"))
+    cluster.edit(PersistentVolumeClaim, "data-web-0", ownerReferences=None)
+    assert cluster.events("FailedUpdate") == [
+        "Update Pod web-0 in StatefulSet web failed error: "
+        "could not update claim data-web-0 for delete policy ownerRefs: no"
+    ]
+    (owner,) = cluster.get(PersistentVolumeClaim, "data-web-0").metadata.owner_references
+    assert owner.name == "web"
 
 
 @pytest.mark.core
