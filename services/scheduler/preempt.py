@@ -52,11 +52,24 @@ class Evictor:
         self._clock = clock
 
     async def evict(self, preemptor: Pod, preemption: Preemption) -> list[PodInfo]:
-        """Delete the victims gracefully; return those whose deletion failed."""
+        """Delete the victims gracefully; return those that were not deleted.
+
+        The last victim is spared if another cannot be deleted, since the preemptor would not fit.
+        """
+        others = preemption.victims[:-1]
+        last = preemption.victims[-1:]
+        if undeleted := await self._evict_all(preemptor, others, preemption.node):
+            return [*undeleted, *last]
+        return await self._evict_all(preemptor, last, preemption.node)
+
+    async def _evict_all(
+        self, preemptor: Pod, victims: Iterable[PodInfo], node: str
+    ) -> list[PodInfo]:
+        """Evict victims concurrently; return those whose deletion failed."""
         async with TaskGroup() as tasks:
             evictions = [
-                (victim, tasks.create_task(self._evict_one(preemptor, victim.pod, preemption.node)))
-                for victim in preemption.victims
+                (victim, tasks.create_task(self._evict_one(preemptor, victim.pod, node)))
+                for victim in victims
             ]
         return [victim for victim, task in evictions if not task.result()]
 

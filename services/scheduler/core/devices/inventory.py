@@ -31,7 +31,7 @@ from .extended import ExtendedResources, extended_claim_name
 from .needs import Needs
 from .pools import Pools
 from .requests import PendingClaim, expressions, resolve_claim
-from .results import build_allocation
+from .results import build_allocation, readiness
 from .slices import Candidate
 from .usage import Usage
 
@@ -204,7 +204,7 @@ class Devices:
             )
         if isinstance(allocations, str):
             return allocations
-        if not all(is_available_on(claim, node) for claim in needs.allocated):
+        if not all(_is_usable_on(claim, node) for claim in needs.allocated):
             return NOT_AVAILABLE
         return allocations
 
@@ -287,7 +287,7 @@ class Devices:
         """Return an unshared ResourceClaim whose allocation excludes one of the nodes."""
         for claim in self._regular_claims(pod):
             is_unshared = all(ref.uid == pod.metadata.uid for ref in claim.status.reserved_for)
-            if is_unshared and not all(is_available_on(claim, node) for node in nodes):
+            if is_unshared and not all(_is_usable_on(claim, node) for node in nodes):
                 return claim
         return None
 
@@ -319,6 +319,12 @@ def is_available_on(claim: ResourceClaim, node: NodeInfo) -> bool:
     allocated = claim.status.allocation
     selector = allocated.node_selector if allocated is not None else None
     return selector is None or any(matches(term, node) for term in selector.node_selector_terms)
+
+
+def _is_usable_on(claim: ResourceClaim, node: NodeInfo) -> bool:
+    """Whether an allocation is available on a node, and none of its devices has failed to bind."""
+    binding_failure = readiness(claim)
+    return not binding_failure and is_available_on(claim, node)
 
 
 def _key(claim: ResourceClaim) -> str:

@@ -109,6 +109,43 @@ async def test_a_shared_claim_is_deallocated_when_its_device_fails(fake):
     assert [each.device for each in gpu(fake).status.allocation.devices.results] == ["spare"]
 
 
+async def test_a_pod_is_unschedulable_while_another_holds_their_claim_with_a_failed_device(fake):
+    device = {"driver": "d", "pool": "p", "device": "x"}
+    conditions = {"bindingConditions": ["Attached"], "bindingFailureConditions": ["Broken"]}
+    status = {
+        "allocation": {"devices": {"results": [{"request": "one", **device, **conditions}]}},
+        "devices": [device | {"conditions": [{"type": "Broken", "status": "True"}]}],
+        "reservedFor": [{"resource": "pods", "name": "other", "uid": "other"}],
+    }
+    fake.put(ResourceClaim, msgspec.to_builtins(gpu(fake)) | {"status": status})
+    async with scheduling(fake):
+        await refuse(fake, pod_tree("first", **DEVICE))
+        assert "1 resourceclaim not available on the node" in messages(fake, "FailedScheduling")[0]
+        assert [each.name for each in gpu(fake).status.reserved_for] == ["other"]
+        put_device(fake, name="spare")
+        status["reservedFor"] = []
+        fake.put(ResourceClaim, msgspec.to_builtins(gpu(fake)) | {"status": status})
+        await watch_until(fake, lambda: node_of(fake, "first") == "a")
+    assert [each.device for each in gpu(fake).status.allocation.devices.results] == ["spare"]
+
+
+@pytest.mark.core
+async def test_a_refused_preemption_spares_the_last_victim_until_it_is_retried(fake):
+    for name, priority in (("guarded", 2), ("last", 1)):
+        fake.put(Pod, pod_tree(name, requests={"cpu": "500m"}, node="a", priority=priority))
+    fake.fail("Delete", errors.Forbidden("not now"))
+
+    def is_deleted(name):
+        return all(
+            pod.metadata.deletion_timestamp for pod in fake.list(Pod) if pod.metadata.name == name
+        )
+
+    async with scheduling(fake):
+        fake.put(Pod, pod_tree("new", requests=CPU, priority=5))
+        await watch_until(fake, lambda: is_deleted("last"))
+        assert is_deleted("guarded")
+
+
 async def test_a_rejected_binding_removes_the_reservation(fake):
     put_device(fake)
     fake.fail("Create", errors.Forbidden("not now"))
@@ -252,6 +289,31 @@ async def test_the_binding_timeout_counts_from_the_allocation(fake):
     async with scheduling(fake):
         await refuse(fake, pod_tree("first", **DEVICE))
     assert messages(fake, "FailedScheduling")[0].endswith("device binding timeout: claim=gpu")
+
+
+@pytest.mark.core
+async def test_the_claim_for_an_extended_resource_is_replaced_when_its_device_fails(fake):
+    put_device(fake, bindingConditions=["Attached"], bindingFailureConditions=["Broken"])
+    fake.remove(ResourceClaim, "gpu", "default")
+    requests = {"deviceclass.resource.kubernetes.io/gpu": "1"}
+
+    def reserved():
+        return [claim for claim in fake.list(ResourceClaim) if claim.status.reserved_for]
+
+    async with scheduling(fake):
+        fake.put(Pod, pod_tree("first", requests=requests))
+        await watch_until(fake, reserved)
+        (failed,) = reserved()
+        put_device(fake, name="spare")
+        tree = msgspec.to_builtins(failed)
+        conditions = [{"type": "Broken", "status": "True"}]
+        device = {"driver": "d", "pool": "p", "device": "x", "conditions": conditions}
+        tree["status"]["devices"] = [device]
+        fake.put(ResourceClaim, tree)
+        await watch_until(fake, lambda: node_of(fake, "first") == "a")
+    (replacement,) = fake.list(ResourceClaim)
+    assert replacement.metadata.uid != failed.metadata.uid
+    assert [each.device for each in replacement.status.allocation.devices.results] == ["spare"]
 
 
 async def test_a_cluster_without_nodes_clears_the_nomination(fake):

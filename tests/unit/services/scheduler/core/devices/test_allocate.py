@@ -7,6 +7,7 @@ import pytest
 
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.machinery.releases import DEFAULT, NEWEST, Release
+from pybernetes.services.scheduler.core.devices import allocate
 from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PluginError, PodInfo
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
@@ -277,6 +278,18 @@ def test_backtracking_tries_equivalent_devices_only_once() -> None:
         constraints=together,
     )
     assert allocation(inventory(*equivalent, one, amounts), "c") == NONE
+
+
+def test_a_search_that_backtracks_too_often_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    different = pool(*(device(f"{number}", rack=f"{number}") for number in range(4)))
+    pair = claim(request(count=2), constraints=[{"matchAttribute": "d/rack"}])
+    devices = inventory(different, pair)
+    needs = devices.needs(consumer("c"))
+    assert not isinstance(needs, str)
+    assert devices.find(needs, node_info()) == NONE
+    monkeypatch.setattr(allocate, "BACKTRACKS_PER_NODE", 1)
+    needs.budget.backtracks_left = 0
+    assert devices.find(needs, node_info()) == "timed out trying to allocate devices"
 
 
 def test_extended_resources_are_backed_by_a_device_class() -> None:
