@@ -86,6 +86,9 @@ NAME   SPEC        REPLICAS   AGE
 one    * * * * 5   3          …
 $ kubectl get ct --field-selector=spec.image=b
 No resources found in …
+$ kubectl get ct --field-selector=spec.replicas=3
+Error from server (BadRequest): …field label not supported: spec.replicas
+[exit 1]
 $ kubectl patch ct one --subresource=status --type=merge -p '{"status":{"replicas":2}}'
 crontab.stable.example.com/one patched
 $ kubectl get ct one -o jsonpath={.metadata.generation},{.spec.replicas},{.status.replicas}

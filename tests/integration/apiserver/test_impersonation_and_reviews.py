@@ -241,3 +241,37 @@ def test_namespace_lifecycle_admission(server: ApiServerProcess) -> None:
     assert error["details"]["causes"][0]["reason"] == "NamespaceTerminating"
     status, error = server.request("POST", "/api/v1/namespaces/nowhere/pods", pod)
     assert (status, error["message"]) == (404, 'namespaces "nowhere" not found')
+
+
+@pytest.mark.parametrize("subresource", ["exec", "attach", "portforward"])
+def test_a_websocket_to_a_pod_needs_the_permission_to_create(
+    server: ApiServerProcess, subresource: str
+) -> None:
+    rule = ("--verb=get", f"--resource=pods/{subresource}")
+    server.kubectl("create", "role", subresource, *rule)
+    server.kubectl("create", "rolebinding", subresource, f"--role={subresource}", "--user=reader")
+    headers = {
+        "Impersonate-User": "reader",
+        "Connection": "Upgrade",
+        "Upgrade": "websocket",
+        "Sec-WebSocket-Version": "13",
+        "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==",
+    }
+    path = f"/api/v1/namespaces/default/pods/web/{subresource}"
+    status, error = server.request("GET", path, headers=headers)
+    assert status == 403
+    assert f'User "reader" cannot create resource "pods/{subresource}"' in error["message"]
+
+
+def test_anonymous_requests_are_refused_outside_the_configured_paths(tmp_path: Path) -> None:
+    configuration = {
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "AuthenticationConfiguration",
+        "anonymous": {"enabled": True, "conditions": [{"path": "/version"}, {"path": "/apis"}]},
+    }
+    file = tmp_path / "authentication.json"
+    file.write_text(json.dumps(configuration))
+    server = ApiServerProcess(tmp_path, "pybernetes", flags=(f"--authentication-config={file}",))
+    expected = {"/version": 200, "/livez": 401, "/apis": 403, "/apis/apps": 401}
+    with server.running():
+        assert {path: server.request("GET", path, user=None)[0] for path in expected} == expected

@@ -76,7 +76,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _current_stage(observed: Observed) -> Mapping[Resource, RemainingObjects]:
-    """Return the content that must go now: the pods or, once they are gone, everything else."""
+    """Return the content that must go now: the pods or, once they are gone, everything else.
+
+    Differs: if the deletion of the pods is refused, Kubernetes goes on to the other content.
+    """
     for resource, remaining in observed.contents.items():
         if _is_pods(resource):
             return {resource: remaining}

@@ -8,7 +8,11 @@ import pytest
 from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.core.auth.grants import Access
-from pybernetes.services.apiserver.core.flow_control.defaults import max_in_flight_objects
+from pybernetes.services.apiserver.core.flow_control.defaults import (
+    LEVELS,
+    SCHEMAS,
+    max_in_flight_objects,
+)
 from pybernetes.services.apiserver.filters.flow_control import Flow, FlowControl
 
 AUTHENTICATED = "system:authenticated"
@@ -136,3 +140,19 @@ def test_a_cached_flow_is_not_used_for_a_different_request(field: str) -> None:
     requests = [(user, LEASE), (user, other), (BOB, LEASE), (replace(NODE, name=BOB.name), LEASE)]
     levels = [control.flow_of(*each).schema.level for each in requests]
     assert levels == ["leader-election", "workload-high", "global-default", "node-high"]
+
+
+async def test_a_level_without_shares_runs_one_request_at_a_time() -> None:
+    limited = {
+        "nominalConcurrencyShares": 0,
+        "borrowingLimitPercent": 0,
+        "limitResponse": {"type": "Reject"},
+    }
+    jail = {"metadata": {"name": "global-default"}, "spec": {"type": "Limited", "limited": limited}}
+    server = FakeServer(100)
+    server.control.use(SCHEMAS, [*LEVELS, jail])
+    flow = await server.request(BOB)
+    await server.request(EVE)
+    server.control.end(flow)
+    await server.request(EVE)
+    assert (server.on_started, server.rejected) == (["bob", "eve"], ["eve"])

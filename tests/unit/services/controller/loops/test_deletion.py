@@ -105,6 +105,23 @@ def test_a_namespace_loses_its_pods_first_and_its_finalizer_last(start):
     assert (cluster.names(Namespace), cluster.names(ConfigMap)) == (["other"], [])
 
 
+def test_a_namespace_keeps_its_other_content_while_its_pods_cannot_be_deleted(start):
+    cluster = start("namespace")
+    cluster.serve(Pod, ConfigMap)
+    cluster.put(ConfigMap, "settings")
+    cluster.put(Pod, "web", **pod())
+    cluster.api.objects.fail("DeleteCollection", *[errors.Forbidden("no")] * 12)
+    cluster.put(Namespace, "default", **TERMINATING)
+    assert (problems(cluster), cluster.names(ConfigMap)) == (
+        ["ContentDeletionFailed"],
+        ["settings"],
+    )
+    cluster.wait(60)
+    cluster.delete(Pod, "web", gracePeriodSeconds=0)
+    cluster.wait(20)
+    assert (cluster.names(Namespace), cluster.names(ConfigMap)) == ([], [])
+
+
 @pytest.mark.parametrize("method", ["List", "DeleteCollection"])
 def test_a_namespace_reports_content_that_cannot_be_deleted(start, method):
     cluster = start("namespace")
