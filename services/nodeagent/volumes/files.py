@@ -313,7 +313,8 @@ def _prepare_local(content: Local, fs_group: int | None, policy: str, owners: Ow
         # Note on a new volume that its files will have real owners.
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
-        ownership.ensure(path, fs_group, owners, policy=policy)
+        # The path of a PV may be a symlink, which the kubelet follows when it mounts the volume.
+        ownership.ensure(path.resolve(), fs_group, owners, policy=policy)
     return path
 
 
