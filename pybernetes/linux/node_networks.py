@@ -18,7 +18,7 @@ from typing import Final
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_own_thread
 
-from . import namespaces
+from . import close_wait, namespaces
 from .rootless_network import NODE_HOST_NUMBER, RootlessNetwork
 
 PREFIX_BITS: Final = 16
@@ -110,6 +110,14 @@ class NodeNetworks:
         """Return a non-blocking socket in a node's network. Blocks. Raises OSError."""
         (sock,) = self.sockets(node_ip, kind, 1, protocol, family)
         return sock
+
+    def extend_close_wait(self, node_ip: str) -> None:
+        """Apply `close_wait.extend_timeout` to a node's network. Blocks. Raises OSError."""
+        path = self.namespace_file(node_ip)
+        if self.holder is None:
+            close_wait.extend_timeout_inside(path)
+        else:
+            self.holder.call("extend_close_wait", path=str(path))
 
 
 def socket_inside(namespace: Path, family: int) -> socket.socket:

@@ -168,14 +168,21 @@ def nat(
     for network in (pods, *MULTICAST_AND_BROADCAST, *no_masquerade):
         rules.append(nft.destination() + nft.within(network) + accept)
     rules.append(from_pods + nft.masquerade())
-    # NAT skips what conntrack finds invalid; such a packet would reset the client's connection.
-    invalid = from_pods + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
     return [
         *nft.empty_table(table),
         *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, rules),
-        *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [invalid]),
+        *invalid_packets_chain(table, from_pods),
         *relay_chain(table),
     ]
+
+
+def invalid_packets_chain(table: str, match: bytes = b"") -> list[nft.Message]:
+    """Return the chain that, like kube-proxy, forwards nothing that conntrack finds invalid.
+
+    NAT skips such a packet, which would then reset the client's connection.
+    """
+    rule = match + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
+    return nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [rule])
 
 
 def relay_chain(table: str) -> list[nft.Message]:

@@ -17,6 +17,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux import close_wait
 from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, is_bridge_filtered
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
@@ -34,12 +35,6 @@ CHECK_S: Final = 30.0
 PAUSE_S: Final = 0.1
 """The delay after a host firewall change, to batch the changes of a reload."""
 IP_FORWARD_SYSCTL: Final = Path("/proc/sys/net/ipv4/ip_forward")
-CLOSE_WAIT_SYSCTL: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
-CLOSE_WAIT_S: Final = 3600
-"""The conntrack CLOSE_WAIT timeout, as in kube-proxy.
-
-By default, a half-closed connection expires after a minute.
-"""
 
 log = get_logger("firewall")
 
@@ -220,6 +215,6 @@ def _load_bridge_filter() -> None:
 
 
 def _set_sysctls() -> None:
-    for path, minimum in ((IP_FORWARD_SYSCTL, 1), (CLOSE_WAIT_SYSCTL, CLOSE_WAIT_S)):
-        if int(path.read_text()) < minimum:
-            path.write_text(str(minimum))
+    if not int(IP_FORWARD_SYSCTL.read_text()):
+        IP_FORWARD_SYSCTL.write_text("1")
+    close_wait.extend_timeout()

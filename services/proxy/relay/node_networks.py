@@ -148,6 +148,18 @@ class NodeSockets:
                 raise
             # Without nftables, the host's table is missing too.
             log.warning("node ports hide silent peers", node_ip=node_ip, error=str(error))
+        self._track_connections(node_ip, nftables)
+
+    def _track_connections(self, node_ip: str, nftables: Nftables) -> None:
+        """Set up conntrack as kube-proxy does, where the kernel allows it. Raises OSError."""
+        try:
+            # A namespace tracks connections only if it has a rule that asks for their state.
+            nftables.commit(firewall.invalid_packets_chain(TABLE))
+            self.networks.extend_close_wait(node_ip)
+        except OSError as error:
+            if error.errno in EXHAUSTION_ERRNOS:
+                raise
+            log.warning("cannot set up a node's conntrack", node_ip=node_ip, error=str(error))
 
     def _close(self, node_ip: str) -> None:
         self._creators.pop(node_ip, None)

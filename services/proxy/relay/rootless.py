@@ -126,6 +126,11 @@ class BothNetworks(Network):
                 error=str(error),
                 hint="this needs a kernel with nf_tables and NAT",
             )
+            return
+        try:
+            self._rootless.call("extend_close_wait")
+        except OSError as error:
+            log.warning("half-closed connections expire after a minute", error=str(error))
 
     def _egress_balancer(
         self, listeners: Listeners, client: socket.socket | Syn, *, is_strict: bool

@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 import orjson
 
 from pybernetes.engine.host import restrictions
-from pybernetes.linux import namespaces, users
+from pybernetes.linux import close_wait, namespaces, users
 from pybernetes.linux import rootless_network as protocol
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.netlink import Netlink
@@ -111,8 +111,13 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
             return sockets_inside(
                 Path(path), request.get("count", 1), family, kind, request["protocol"]
             )
-    with _links_lock:
-        _change_links(request, bridge)
+        case {"verb": "extend_close_wait", "path": path}:
+            close_wait.extend_timeout_inside(Path(path))
+        case {"verb": "extend_close_wait"}:
+            close_wait.extend_timeout()
+        case _:
+            with _links_lock:
+                _change_links(request, bridge)
     return []
 
 
