@@ -11,6 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import aiohttp
+
 from pybernetes.logs import get_logger
 from pybernetes.machinery import diagnosed_messages
 from pybernetes.uninterrupted import in_thread
@@ -59,15 +61,18 @@ class Puller:
         insecure: Collection[str] = (),
         mirrors: Collection[tuple[str, str]] = (),
         docker_login: Path | None = None,
+        create_socket: aiohttp.SocketFactoryType | None = None,
     ) -> None:
         """Create a puller for the processor `machine`, such as `x86_64`.
 
         `insecure` lists the registries that need no trusted certificate; loopback ones never do.
         `mirrors` holds (registry, mirror address) pairs. `docker_login` is the path of the Docker
-        configuration in which the mirrors' logins are looked up.
+        configuration in which the mirrors' logins are looked up. `create_socket` may return sockets
+        of another network namespace.
         """
         self._store = store
         self._mirrors = mirrors
+        self._create_socket = create_socket
         self._architecture = machine
         self._insecure = {without_login(host) for host in insecure}
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
@@ -164,7 +169,9 @@ class Puller:
         self, mirror: Mirror | None, image: Reference, login: Login | None
     ) -> StoredImage:
         is_insecure = self._is_insecure(mirror, image)
-        async with registry_of(image, login, mirror, is_insecure=is_insecure) as registry:
+        async with registry_of(
+            image, login, mirror, is_insecure=is_insecure, create_socket=self._create_socket
+        ) as registry:
             if stored := await self._reuse_if_current(image, registry, key_of(login)):
                 return stored
             document, digest = await registry.manifest(image.version)

@@ -56,7 +56,12 @@ RETRIED_ERRORS: Final = (
 
 @asynccontextmanager
 async def registry_of(
-    image: Reference, login: Login | None, mirror: Mirror | None = None, *, is_insecure: bool
+    image: Reference,
+    login: Login | None,
+    mirror: Mirror | None = None,
+    *,
+    is_insecure: bool,
+    create_socket: aiohttp.SocketFactoryType | None = None,
 ) -> AsyncIterator["Registry"]:
     """Yield a client for an image's registry, or for one of its mirrors.
 
@@ -65,7 +70,9 @@ async def registry_of(
     timeout = aiohttp.ClientTimeout(
         total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=READ_TIMEOUT_S
     )
-    connector = aiohttp.TCPConnector(ssl=False if is_insecure else client_context())
+    connector = aiohttp.TCPConnector(
+        ssl=False if is_insecure else client_context(), socket_factory=create_socket
+    )
     async with aiohttp.ClientSession(
         timeout=timeout,
         connector=connector,

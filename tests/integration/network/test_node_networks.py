@@ -2,22 +2,22 @@
 
 import os
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
-from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from pybernetes.cluster import run_dir
-from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.linux import close_wait, namespaces
 from pybernetes.linux.bridge_filter import is_bridge_filtered
-from pybernetes.machinery.errors import ApiError
-from pybernetes.pytest import Clusters, CommandError, Pyb
+from pybernetes.pytest import Clusters, CommandError
 from pybernetes.testing.ports import free_port
+from pybernetes.uninterrupted import in_own_thread
 from tests.support.image_layers import archive
+from tests.support.image_registry import ImageRegistry
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.node_network_lab import IMAGE, NODES, PORT, WAIT_S, Lab, get, pod, service
 from tests.support.python_image import ENV, python_layer
 from tests.support.requirements import require
 from tests.support.rootless_user import rootless_user
@@ -25,167 +25,21 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 
-IMAGE = "localhost:1/python:1"
-WAIT_S = 120
-PORT = 9100
-NODES = ("node-1", "node-2")
-SERVER = f"""
-import os, signal, socket, threading
-def reply(client):
-    return f"{{socket.gethostname()}} {{client[0]}}".encode()
-def serve_udp(udp=socket.socket(type=socket.SOCK_DGRAM)):
-    udp.bind(("", {PORT}))
-    while True:
-        client = udp.recvfrom(99)[1]
-        udp.sendto(reply(client), client)
-threading.Thread(target=serve_udp).start()
-def serve(connection, client):
-    with connection:
-        if connection.recv(9999):
-            connection.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + reply(client))
-signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-server = socket.create_server(("", {PORT}))
-while True:
-    threading.Thread(target=serve, args=server.accept()).start()
+HALF_CLOSE = f"""
+import select, socket, sys
+sock = socket.create_connection((sys.argv[1], {PORT}))
+sock.send(b"GET /")
+poll = select.poll()
+poll.register(sock, select.POLLRDHUP)
+poll.poll()
+ports = f"sport={{sock.getsockname()[1]}} dport={PORT} "
+entry = " FIN_WAIT "
+while " FIN_WAIT " in entry:  # until this end's delayed ACK has left
+    (entry,) = [line for line in open("/proc/net/nf_conntrack") if ports in line]
+print(entry)
 """
-"""Answers with its hostname and its client's IP."""
-CLIENT = """
-import socket, ssl, sys
-for target in sys.argv[1:]:
-    scheme, host, port = target.split(":")
-    sock = socket.socket(type=socket.SOCK_DGRAM if scheme == "udp" else socket.SOCK_STREAM)
-    sock.settimeout(2 if scheme == "syn" else 20)
-    try:
-        sock.connect((host, int(port)))
-    except OSError as error:
-        print(type(error).__name__)
-        continue
-    if scheme == "tls":
-        authority = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
-        sock = ssl.create_default_context(cafile=authority).wrap_socket(sock, server_hostname=host)
-    if scheme in ("tls", "syn"):
-        print("connected")
-        continue
-    sock.send(b"GET / HTTP/1.0\\r\\n\\r\\n")
-    print(sock.recv(9999).decode().splitlines()[-1])
-"""
+"""Prints the conntrack entry of a connection that only the server has closed."""
 FETCH = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=20).read().decode())"
-
-
-def pod(name: str, node: str, *, host_network: bool = False, host_port: int = 0) -> dict[str, Any]:
-    probe = {"port": PORT, "host": "127.0.0.1"} if host_network else {"port": PORT}
-    container = {
-        "name": "server",
-        "image": IMAGE,
-        "command": ["python3", "-IS", "-c", SERVER],
-        "ports": [{"containerPort": PORT, "hostPort": host_port}],
-        "readinessProbe": {"httpGet": probe, "periodSeconds": 1, "timeoutSeconds": WAIT_S},
-    }
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": name}},
-        "spec": {
-            "nodeName": node,
-            "hostNetwork": host_network,
-            "dnsPolicy": "ClusterFirstWithHostNet",
-            "terminationGracePeriodSeconds": 0,
-            "containers": [container],
-        },
-    }
-
-
-def service(name: str, app: str, *, target_port: int = PORT, **spec: str) -> dict[str, Any]:
-    ports = [
-        {"name": protocol.lower(), "protocol": protocol, "port": PORT, "targetPort": target_port}
-        for protocol in ("TCP", "UDP")
-    ]
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": name},
-        "spec": {"type": "NodePort", "selector": {"app": app}, "ports": ports, **spec},
-    }
-
-
-class Lab:
-    """The pods `host-N` with hostNetwork, and `web-N` with a hostPort, on each node N."""
-
-    def __init__(self, data_dir: Path, run_command: Callable[..., str]) -> None:
-        self.data_dir = data_dir
-        self.run = run_command
-        self.host_port = free_port()
-        self.pyb: Pyb
-
-    @property
-    def spec(self) -> ClusterSpec:
-        spec = load(self.data_dir)
-        assert spec is not None
-        return spec
-
-    def up(self, *flags: str) -> str:
-        return self.run("up", *flags, f"--owner={os.getpid()}")
-
-    def deploy(self) -> None:
-        for number, node in enumerate(NODES, start=1):
-            self.pyb.apply(
-                pod(f"host-{number}", node, host_network=True),
-                pod(f"web-{number}", node, host_port=self.host_port),
-            )
-        self.pyb.apply(
-            service("web", "web-2"),
-            service("host", "host-2"),
-            service("local", "web-2", externalTrafficPolicy="Local"),
-            service("closed", "web-2", target_port=PORT + 1),
-        )
-        self.wait_ready()
-
-    def wait_ready(self) -> None:
-        for name in ("host-1", "host-2", "web-1", "web-2"):
-            self.pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
-        self.pyb.settle()
-
-    def ip(self, name: str) -> str:
-        return self.pyb.get("pod", name)["status"]["podIP"]
-
-    def node_port(self, name: str, protocol: str = "TCP") -> int:
-        ports = self.pyb.get("service", name)["spec"]["ports"]
-        return next(port["nodePort"] for port in ports if port["protocol"] == protocol)
-
-    def ask(self, client: str, *targets: str) -> list[str]:
-        """Return a line for each `SCHEME:HOST:PORT`: the answer, or the error of `connect`."""
-        return self.pyb.exec(client, "python3", "-IS", "-c", CLIENT, *targets).splitlines()
-
-    def servers(self, client: str, *targets: str) -> list[str]:
-        """Return the hostname of the server that answers at each target."""
-        return [line.split()[0] for line in self.ask(client, *targets)]
-
-    def wait_connected(self) -> None:
-        """Wait until every kind of listener in node 2's network answers."""
-        node_ip = self.spec.node_ip(2)
-        ports = (PORT, self.host_port, self.node_port("web"))
-        targets = [f"tcp:{node_ip}:{port}" for port in ports]
-
-        def servers() -> list[str]:
-            try:
-                return self.servers("host-1", *targets)
-            except (CommandError, ApiError):  # the pod or its agent is restarting
-                return []
-
-        until(servers, ["node-2", "web-2", "web-2"])
-        assert get(node_ip, self.node_port("web")).startswith("web-2")
-
-    def namespaces(self) -> dict[str, str]:
-        return {file.name: file.read_text() for file in self.spec.node_networks.glob("*.id")}
-
-
-def get(host: str, port: int) -> str:
-    connection = HTTPConnection(host, port, timeout=WAIT_S)
-    try:
-        connection.request("GET", "/")
-        return connection.getresponse().read().decode()
-    finally:
-        connection.close()
 
 
 def request(connection: socket.socket) -> bytes:
@@ -327,6 +181,46 @@ def test_network_policies_stop_pods_but_no_node(lab: Lab):
     finally:
         lab.pyb.delete("networkpolicy", "deny")
         lab.pyb.settle()
+
+
+def test_a_node_tracks_its_connections_as_with_kube_proxy(lab: Lab):
+    if not Path("/proc/net/nf_conntrack").exists():
+        pytest.skip("needs a kernel that lists connections in /proc")
+    entry = lab.pyb.exec("host-1", "python3", "-IS", "-c", HALF_CLOSE, lab.spec.node_ip(2))
+    _, _, _, _, timeout_s, state, *_ = entry.split()
+    assert state == "CLOSE_WAIT"
+    assert 3600 - WAIT_S < int(timeout_s) <= 3600
+
+
+def test_the_pod_network_remembers_half_closed_connections_for_an_hour(lab: Lab):
+    pid = os.getpid() if lab.spec.privileged else run_dir.pid_of(lab.spec.run, "network")
+
+    def read_timeout() -> str:
+        namespaces.enter(Path(f"/proc/{pid}/ns/net"))
+        return close_wait.SYSCTL.read_text()
+
+    assert in_own_thread(read_timeout) == "3600\n"
+
+
+def test_a_node_pulls_from_its_own_localhost(lab: Lab):
+    assert "from node-2 127.0.0.1" in lab.pull_error("node-2", f"localhost:{PORT}")
+    assert "from web-2 " in lab.pull_error("node-1", f"localhost:{lab.node_port('web')}")
+    # The host's localhost has this port too, and leads to one of the nodes.
+    assert "from web-1 " in lab.pull_error("node-1", f"127.0.0.1:{lab.host_port}")
+    assert "from web-2 " in lab.pull_error("node-2", f"127.0.0.1:{lab.host_port}")
+
+
+def test_a_node_pulls_from_the_hosts_localhost_at_its_other_ports(lab: Lab):
+    with ImageRegistry() as registry:
+        lab.pull_error("node-2", f"localhost:{registry.port}")
+    assert {request.path for request in registry.requests} == {"/v2/missing/manifests/1"}
+
+
+def test_a_node_pulls_from_the_clusters_addresses(lab: Lab):
+    cluster_ip = lab.pyb.get("service", "web")["spec"]["clusterIP"]
+    for address in (cluster_ip, lab.ip("web-2")):
+        # The server answers, but without the TLS that a registry at such an address needs.
+        assert "[SSL" in lab.pull_error("node-1", f"{address}:{PORT}")
 
 
 @pytest.mark.parametrize("process", ["node-2", "proxy", "supervisor"])

@@ -46,6 +46,7 @@ from ...core.pods.security import user_of_image
 from ...host import private_dirs
 from ..protocol import ContainerConfig, EmitEvent, StartError
 from ..pulling import Pulls, reference_of, warn_of_architecture
+from .node_network import NodeNetwork
 
 if TYPE_CHECKING:
     from pybernetes.engine.images.pull import Puller
@@ -95,8 +96,11 @@ class ImageRoot:
 class LocalImages:
     """Finds images, pulls those that are missing, and removes them."""
 
-    def __init__(self, config: Config, owners: OwnerKeeping) -> None:
+    def __init__(
+        self, config: Config, owners: OwnerKeeping, node_network: NodeNetwork | None = None
+    ) -> None:
         """`owners` says how this host stores the user and group of the files in an image."""
+        self._node_network = node_network
         self._mode = config.images
         self._is_strict = config.strict
         self._insecure = config.insecure_registries
@@ -272,12 +276,15 @@ class LocalImages:
     def _puller(self) -> "Puller":
         from pybernetes.engine.images.pull import Puller  # its HTTP client takes 100 ms to import
 
+        from .pull_sockets import create_socket
+
         return Puller(
             self.store,
             platform.machine(),
             insecure=self._insecure,
             mirrors=self._mirrors,
             docker_login=self._docker_login,
+            create_socket=self._node_network and partial(create_socket, self._node_network),
         )
 
     def remove_nameless_in_background(self) -> None:

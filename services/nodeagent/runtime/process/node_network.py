@@ -9,7 +9,7 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
-from ipaddress import IPv4Address, IPv4Interface
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network, ip_address
 from pathlib import Path
 
 from pybernetes.component.ids import SystemIds
@@ -89,6 +89,14 @@ class NodeNetwork:
     def socket(self, family: int = socket.AF_INET) -> socket.socket:
         """Return a non-blocking TCP socket in the node's network. Raises OSError."""
         return self._networks.socket(self._config.node_ip, socket.SOCK_STREAM, family=family)
+
+    def is_in_cluster(self, ip: str) -> bool:
+        """Return whether an address is a node's, a pod's or a Service's; the gateway is not."""
+        if self._holder is not None:
+            return self._holder.has(ip)
+        address = ip_address(ip)
+        ranges = (self._networks.cidr, IPv4Network(self._config.service_cidr))
+        return address != self._gateway.ip and any(address in cidr for cidr in ranges)
 
     def _is_intact(self) -> bool:
         if not self._id_file.exists() or not self._networks.is_mounted(self._config.node_ip):

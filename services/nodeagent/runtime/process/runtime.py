@@ -116,13 +116,13 @@ class ProcessRuntime(ContainerRuntime):
         self.shares_network = not self._is_root and self._holder is None
         self.owners = detect_owner_keeping()
         """Whether files get their real owners, or only records of them for the tracer."""
-        self._images = LocalImages(config, self.owners)
         self._volume_locks: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
         self._engine = Engine(self._pods_dir)
         self._namespaces = PodNamespaces(config, self._engine, self._holder)
         self._node_network = self._namespaces.node_network
         self.has_node_network = self._node_network is not None
+        self._images = LocalImages(config, self.owners, self._node_network)
         self._on_change: OnChange = lambda _uid: None
         self._has_reported_restriction = False
         self._exits = ExitWatcher(self._on_exit)
