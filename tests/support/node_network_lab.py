@@ -136,11 +136,11 @@ class Lab:
         self.pyb.settle()
 
     def ip(self, name: str) -> str:
-        return self.pyb.get("pod", name)["status"]["podIP"]
+        return str(self.pyb.get("pod", name)["status"]["podIP"])
 
     def node_port(self, name: str, protocol: str = "TCP") -> int:
         ports = self.pyb.get("service", name)["spec"]["ports"]
-        return next(port["nodePort"] for port in ports if port["protocol"] == protocol)
+        return next(int(port["nodePort"]) for port in ports if port["protocol"] == protocol)
 
     def ask(self, client: str, *targets: str) -> list[str]:
         """Return a line for each `SCHEME:HOST:PORT`: the answer, or the error of `connect`."""
@@ -157,7 +157,7 @@ class Lab:
 
         def waiting() -> dict[str, str]:
             statuses = self.pyb.get("pod", "puller")["status"].get("containerStatuses", [{}])
-            return statuses[0].get("state", {}).get("waiting", {})
+            return dict(statuses[0].get("state", {}).get("waiting", {}))
 
         self.pyb.apply(puller)
         until(lambda: waiting().get("reason") in ("ErrImagePull", "ImagePullBackOff"), True)

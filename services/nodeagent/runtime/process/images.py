@@ -284,7 +284,9 @@ class LocalImages:
             insecure=self._insecure,
             mirrors=self._mirrors,
             docker_login=self._docker_login,
-            create_socket=self._node_network and partial(create_socket, self._node_network),
+            create_socket=partial(create_socket, self._node_network)
+            if self._node_network
+            else None,
         )
 
     def remove_nameless_in_background(self) -> None:
