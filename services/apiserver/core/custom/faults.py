@@ -32,6 +32,7 @@ ABSENT: Final = object()
 ROOT_FIELD: Final = "<nil>"
 """The field name for errors about the object as a whole."""
 
+_INT64_END: Final = 1 << 63
 _NUMBER_FORMATS: Final = ("int32", "int64", "float", "double")
 
 
@@ -70,6 +71,8 @@ class _Validator:
         """Validate a value, and report its errors even if it is unchanged."""
         if value is None:
             return self._validate_null(schema, path)
+        if value.__class__ is int and value >= _INT64_END:
+            value = float(value)  # as Go decodes it
         steps: list[_Result] = []
         if types_of(schema) or formats.of(schema):
             steps.append(self._validate_type(schema, value, path))

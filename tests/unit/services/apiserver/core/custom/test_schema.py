@@ -216,6 +216,11 @@ def test_schema_violation_has_kubernetes_error_message(
     assert causes(schema(a=rule), a=value) == [("spec.a", message)]
 
 
+def test_number_beyond_64_bits_is_not_an_integer() -> None:
+    message = 'Invalid value: "number": spec.a in body must be of type integer: "number"'
+    assert ("spec.a", message) in causes(schema(a=INTEGER), a=1 << 63)
+
+
 def test_missing_required_field_is_reported_by_name() -> None:
     structural = schema(a={"type": "object", "required": ["b"], "properties": {"b": STRING}})
     assert causes(structural, a={}) == [("spec.a.b", "Required value")]
