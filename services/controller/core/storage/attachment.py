@@ -18,6 +18,11 @@ from ..pods import is_terminal
 
 UNMOUNT_MAX = timedelta(minutes=6)
 """How long a node that is not ready may keep a volume. Source: maxWaitForUnmountDuration."""
+DRIVER_CHANGE_DELAY = timedelta(minutes=1)
+"""How long pods keep their attachments after a new CSIDriver says that they need none.
+
+An attach that is under way can thus finish. Source: DesiredStateOfWorldPopulatorLoopSleepPeriod.
+"""
 _MULTI_NODE_MODES = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 _OWN_NAME = re.compile(r"csi-[0-9a-f]{64}")
 """The names that `name_of` returns. VolumeAttachments with other names belong to users."""
@@ -50,18 +55,36 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     csi = volume.spec.csi if volume else None
     pod_by_node = _nodes_needing_volume(observed)
     nodes = {node.metadata.name: node for node in observed.nodes}
+    is_attach_required = (
+        observed.driver is None or observed.driver.spec.attach_required is not False
+    )
     attachments_by_name = {}  # without those of an earlier PV that had the same name
     for attachment in observed.attachments:
         name = attachment.metadata.name
         node_name = attachment.spec.node_name
         if csi is not None and name == name_of(csi.volume_handle, csi.driver, node_name):
             attachments_by_name[name] = attachment
-        is_needed = name in attachments_by_name and node_name in pod_by_node
+        is_used = name in attachments_by_name and node_name in pod_by_node
         is_deleted = attachment.metadata.deletion_timestamp is not None
-        if _OWN_NAME.fullmatch(name) and not (is_needed or is_deleted):
+        if not _OWN_NAME.fullmatch(name) or is_deleted or (is_used and is_attach_required):
+            continue
+        if is_used and (kept_until := _end_of_driver_change(observed)):
+            yield RecheckAt(kept_until)
+        else:
             yield from _detach(attachment, nodes.get(node_name), observed.now)
-    if volume is not None:
+    if volume is not None and is_attach_required:
         yield from _attach(volume, pod_by_node, attachments_by_name)
+
+
+def _end_of_driver_change(observed: Observed) -> datetime | None:
+    """Return when the CSIDriver's DRIVER_CHANGE_DELAY ends; None if it is over.
+
+    `attachRequired` is immutable, so it last changed when the CSIDriver was created.
+    """
+    created_at = observed.driver.metadata.creation_timestamp if observed.driver else None
+    if created_at is None or observed.now >= created_at + DRIVER_CHANGE_DELAY:
+        return None
+    return created_at + DRIVER_CHANGE_DELAY
 
 
 def _attach(
@@ -102,17 +125,14 @@ def _attach(
 
 
 def _nodes_needing_volume(observed: Observed) -> dict[str, Pod]:
-    """Return the nodes that need the PV attached, each with one of its pods.
+    """Return the nodes that need the PV, each with one of its pods.
 
     No node needs a PV that is not Bound: a released PV's claimRef may have the name of a new PVC.
 
     Kubernetes: `populateDesiredStateOfWorld`, `ProcessPodVolumes`.
     """
-    is_attach_required = (
-        observed.driver is None or observed.driver.spec.attach_required is not False
-    )
     is_bound = observed.volume is not None and observed.volume.status.phase == "Bound"
-    if not (is_attach_required and is_bound):
+    if not is_bound:
         return {}
     return {
         pod.spec.node_name: pod

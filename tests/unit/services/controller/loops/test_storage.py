@@ -162,9 +162,14 @@ def test_a_read_write_once_volume_is_attached_to_one_node_at_a_time(attacher):
 
 def test_a_volume_is_attached_only_while_its_driver_requires_it(attacher):
     attacher.put(Pod, "web", **pod(claim="data"))
-    for is_required in (True, False, True):
-        attacher.put(CSIDriver, "disks", spec={"attachRequired": is_required})
-        assert attached(attacher) == ["a"] * is_required
+    attacher.wait(100)
+    attacher.put(CSIDriver, "disks", spec={"attachRequired": False})
+    attacher.wait(50)
+    assert attached(attacher) == ["a"]  # an attach that is under way can finish
+    attacher.wait(15)
+    assert attached(attacher) == []
+    attacher.delete(CSIDriver, "disks")
+    assert attached(attacher) == ["a"]
 
 
 @pytest.mark.parametrize(
