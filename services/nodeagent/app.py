@@ -344,6 +344,7 @@ def _start_pod_tasks(shared: _Shared, pod_parts: _PodParts, tasks: asyncio.TaskG
     tasks.create_task(actions.devices.run(), name="devices")
     tasks.create_task(actions.volumes.drivers.run(shared.informers), name="csi-limits")
     tasks.create_task(actions.volumes.expander.run(), name="volume-expander")
+    tasks.create_task(actions.volumes.staging.run(), name="volume-unstager")
 
 
 def _keep_running(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:

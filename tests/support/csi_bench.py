@@ -39,6 +39,7 @@ class Bench:
 
     tasks: asyncio.TaskGroup
     """For tasks that run until the test ends."""
+    unstager: asyncio.Task[None]
 
     def __init__(self, fake: FakeObjects, channel: Any, directory: Path) -> None:
         self.fake = fake
@@ -89,6 +90,7 @@ async def running_bench(tmp_path: Path) -> AsyncIterator[Bench]:
                 informers.start()
                 tasks.create_task(bench.volumes.drivers.run(informers))
                 tasks.create_task(bench.volumes.expander.run())
+                bench.unstager = tasks.create_task(bench.volumes.staging.run())
                 tasks.create_task(bench.recorder.run())
                 await eventually(bench.socket.parent.is_dir)
                 yield bench

@@ -41,7 +41,7 @@ from ..core.node.report import Machine
 from ..core.node.settings import Settings
 from ..host.machine import measure
 from ..runtime.protocol import ContainerRuntime
-from ..volumes.csi.mounter import in_use
+from ..volumes.csi.records import in_use
 from ..volumes.provisioned import root_of
 from .evictions import Evictions
 from .host_ports import HostPorts

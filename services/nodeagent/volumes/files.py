@@ -5,7 +5,7 @@
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
 - `volumes/UID/..held_volumes/`: the ReadWriteOncePod volumes that the pod holds (exclusive.py)
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
-- `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/mounter.py)
+- `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/staging.py)
 
 These paths are in the node's data directory. For each pod, `prepare` creates the volumes, `bind`
 returns the mounts of one container, and `remove` cleans up.
@@ -58,6 +58,8 @@ STAGED = "csi"
 """The directory of CSI staging paths."""
 KUBELET_STAGED = "plugins/kubernetes.io/csi"
 """The directory of staging paths for CSI drivers that use /var/lib/kubelet."""
+RELEASED = "csi/..released"
+"""The directory of the records of CSI volumes that are still to be unstaged."""
 UNSUPPORTED_ERRNOS = (errno.ENOSYS, errno.EINVAL)
 
 
@@ -246,6 +248,7 @@ def remove_all(data_dir: Path) -> None:
     for uid in pods(data_dir):
         remove(root_of(data_dir, uid))
     unmount_all(data_dir)
+    remove_tree(data_dir / RELEASED)
 
 
 def unmount_all(data_dir: Path) -> None:

@@ -89,6 +89,7 @@ class PodVolumes:
         self._node_paths = NodePaths(config)
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers, runtime.owners)
+        self.staging = self._csi.staging
         self._disks = disks.Disks(runtime.owners)
         self._exclusive = ExclusiveVolumes(config.data_dir)
         self.expander = Expander(client, recorder, config.node_name, self._expand)
@@ -420,6 +421,7 @@ class PodVolumes:
             await disks.expand(volume.path, pod_dir / volume.name)
 
     def _on_driver_registered(self, name: str) -> None:
+        self.staging.retry_now(name)
         for uid in sorted(self._uids_awaiting_driver.pop(name, ())):
             self.on_change(uid)
 

@@ -1,6 +1,7 @@
 """The gRPC client for one CSI driver of this node, which listens on a Unix socket."""
 
 from collections.abc import Awaitable
+from pathlib import Path
 from typing import TypeVar
 
 import grpc
@@ -11,6 +12,7 @@ from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 
 from ...boundaries import format_rpc_error
 from ...core.pods.environment import ConfigError
+from ...core.volumes import kubelet_dir
 from ...core.volumes.expansion import Cause, ExpansionError
 
 CALL_TIMEOUT_S = 120.0
@@ -22,6 +24,20 @@ _EXPANSION_CAUSES = {
     grpc.StatusCode.OUT_OF_RANGE: Cause.INFEASIBLE,
     grpc.StatusCode.NOT_FOUND: Cause.INFEASIBLE,
 }
+_UNCERTAIN_CODES = frozenset(
+    {
+        grpc.StatusCode.CANCELLED,
+        grpc.StatusCode.DEADLINE_EXCEEDED,
+        grpc.StatusCode.UNAVAILABLE,
+        grpc.StatusCode.RESOURCE_EXHAUSTED,
+        grpc.StatusCode.ABORTED,
+    }
+)
+"""After these errors, the driver may still be doing the work."""
+
+
+class FinalError(ConfigError):
+    """A call has failed and left nothing to undo. Kubernetes: `isFinalError`."""
 
 
 class Driver:
@@ -37,6 +53,10 @@ class Driver:
 
     async def close(self) -> None:
         await self._channel.close()
+
+    def sees(self, path: Path, data_dir: Path) -> str:
+        """Return a path of the node's data directory as the driver sees it."""
+        return str(kubelet_dir.on_node(path, data_dir) if self.uses_kubelet_dir else path)
 
     async def info(self) -> pb.NodeGetInfoResponse:
         """Call NodeGetInfo, which returns the node's ID and volume limit."""
@@ -85,4 +105,5 @@ async def _call(call: Awaitable[T]) -> T:
     try:
         return await call
     except grpc.aio.AioRpcError as error:
-        raise ConfigError(format_rpc_error(error)) from error
+        kind = ConfigError if error.code() in _UNCERTAIN_CODES else FinalError
+        raise kind(format_rpc_error(error)) from error

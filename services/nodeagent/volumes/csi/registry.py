@@ -35,6 +35,11 @@ NODE_IDS: Final = "csi.volume.kubernetes.io/nodeid"
 log = get_logger("csi")
 
 
+def not_registered(driver_name: str) -> str:
+    """Return Kubernetes' message for a driver that is missing on the node."""
+    return f"driver name {driver_name} not found in the list of registered CSI drivers"
+
+
 class Registry:
     """Tracks this node's CSI drivers and publishes them in its CSINode."""
 
@@ -95,6 +100,14 @@ class Registry:
     def find(self, name: str) -> Driver | None:
         """Return a driver by name; None if it is not registered."""
         return next((driver for driver in self._drivers if driver.name == name), None)
+
+    def require(self, name: str) -> Driver:
+        """Return a driver by name. Raises ConfigError if it is not registered."""
+        driver = self.find(name)
+        if driver is None:
+            message = not_registered(name)
+            raise ConfigError(f"kubernetes.io/csi: failed to get CSI client: {message}")
+        return driver
 
     async def connect(self, info: pb.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver and call NodeGetInfo. Raises ConfigError."""

@@ -14,7 +14,7 @@ from pybernetes.api.storage_v1 import CSIDriver, CSINode, VolumeAttachment
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.runtime.protocol import Rejected
-from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
+from pybernetes.services.nodeagent.volumes.csi.records import in_use
 from pybernetes.services.nodeagent.volumes.csi.registry import NODE_IDS
 from pybernetes.testing import csi_driver
 from pybernetes.testing.csi_driver import FolderDriver
@@ -95,7 +95,7 @@ async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) 
         assert bench.driver.staged == {"disk"}
         assert in_use(bench.config.data_dir) == [f"kubernetes.io/csi/{NAME}^disk"]
         await bench.volumes.remove("b")
-        assert in_use(bench.config.data_dir) == []
+        await eventually(lambda: not in_use(bench.config.data_dir))
         assert bench.driver.staged == set()
     assert os.listdir(bench.disks / "disk") == ["file"]
     assert bench.volumes.pods() == set()
