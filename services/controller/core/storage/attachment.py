@@ -18,6 +18,8 @@ from ..pods import is_terminal
 
 UNMOUNT_MAX = timedelta(minutes=6)
 """How long a node that is not ready may keep a volume. Source: maxWaitForUnmountDuration."""
+ATTACH_TIMEOUT = timedelta(minutes=2)
+"""How long an attacher may stay silent before the pod gets an event. Source: csiTimeout."""
 DRIVER_CHANGE_DELAY = timedelta(minutes=1)
 """How long pods keep their attachments after a new CSIDriver says that they need none.
 
@@ -73,7 +75,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         else:
             yield from _detach(attachment, nodes.get(node_name), observed.now)
     if volume is not None and is_attach_required:
-        yield from _attach(volume, pod_by_node, attachments_by_name)
+        yield from _attach(volume, pod_by_node, attachments_by_name, observed.now)
 
 
 def _end_of_driver_change(observed: Observed) -> datetime | None:
@@ -91,6 +93,7 @@ def _attach(
     volume: PersistentVolume,
     pod_by_node: dict[str, Pod],
     attachments_by_name: dict[str, VolumeAttachment],
+    now: datetime,
 ) -> Iterator[Action]:
     """Create the missing VolumeAttachments, as far as the PV's access modes allow; report errors.
 
@@ -103,10 +106,7 @@ def _attach(
     for node_name, pod in sorted(pod_by_node.items()):
         attachment_name = name_of(csi.volume_handle, csi.driver, node_name)
         if (existing := attachments_by_name.get(attachment_name)) is not None:
-            error = existing.status.attach_error
-            if error is not None and not existing.status.attached:
-                text = f'AttachVolume.Attach failed for volume "{pv_name}" : {error.message}'
-                yield RecordEvent(pod, "Warning", "FailedAttachVolume", text)
+            yield from _report_failure(existing, volume, pod, now)
             continue
         if is_attached and not _MULTI_NODE_MODES.intersection(volume.spec.access_modes):
             text = (
@@ -122,6 +122,32 @@ def _attach(
         }
         yield Create(VolumeAttachment, {"metadata": {"name": attachment_name}, "spec": spec})
         is_attached = True
+
+
+def _report_failure(
+    attachment: VolumeAttachment, volume: PersistentVolume, pod: Pod, now: datetime
+) -> Iterator[Action]:
+    """Tell a pod of the attacher's error or silence.
+
+    Kubernetes: `waitForVolumeAttachDetachStatusWithLister`.
+    """
+    csi = volume.spec.csi
+    assert csi is not None
+    if attachment.status.attached:
+        return
+    timeout_at = (attachment.metadata.creation_timestamp or now) + ATTACH_TIMEOUT
+    if error := attachment.status.attach_error:
+        cause = error.message
+    elif now >= timeout_at:
+        cause = (
+            f"timed out waiting for external-attacher of {csi.driver} CSI driver"
+            f" to attach volume {csi.volume_handle}"
+        )
+    else:
+        yield RecheckAt(timeout_at)
+        return
+    text = f'AttachVolume.Attach failed for volume "{volume.metadata.name}" : {cause}'
+    yield RecordEvent(pod, "Warning", "FailedAttachVolume", text)
 
 
 def _nodes_needing_volume(observed: Observed) -> dict[str, Pod]:

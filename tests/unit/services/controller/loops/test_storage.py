@@ -160,6 +160,17 @@ def test_a_read_write_once_volume_is_attached_to_one_node_at_a_time(attacher):
     assert attached(attacher) == []
 
 
+def test_a_pod_is_told_when_no_attacher_answers(attacher):
+    attacher.put(Pod, "web", **pod(claim="data"))
+    attacher.wait(110)
+    assert attacher.events("FailedAttachVolume") == []
+    attacher.wait(15)
+    assert attacher.events("FailedAttachVolume") == [
+        'AttachVolume.Attach failed for volume "disk" : timed out waiting for external-attacher'
+        " of disks CSI driver to attach volume 1"
+    ]
+
+
 def test_a_volume_is_attached_only_while_its_driver_requires_it(attacher):
     attacher.put(Pod, "web", **pod(claim="data"))
     attacher.wait(100)

@@ -139,9 +139,8 @@ NAME = attachment.name_of("1", "disk.example.com", "a")
 
 def attached(node: str, name: str = "") -> VolumeAttachment:
     name = name or attachment.name_of("1", "disk.example.com", node)
-    return msgspec.convert(
-        {"metadata": {"name": name}, "spec": {"nodeName": node}}, VolumeAttachment
-    )
+    tree = {"metadata": {"name": name}, "spec": {"nodeName": node}, "status": {"attached": True}}
+    return msgspec.convert(tree, VolumeAttachment)
 
 
 def test_csi_volume_is_attached_only_to_nodes_that_use_it() -> None:
