@@ -34,7 +34,7 @@ from ..core.volumes.expansion import Attempt, Cause, Expandable, ExpansionError
 RETRY_INITIAL_S: Final = 0.5
 RETRY_MAX_S: Final = 122.0
 POLL_S: Final = 1.0
-"""How often a PVC is read while its PV is larger than the volume. A node may not watch PVCs."""
+"""How often a PVC is read while an expansion waits for it. A node may not watch PVCs."""
 
 Plugin = Callable[[Expandable, str], Awaitable[None]]
 """Grows a mounted volume to a size. Raises ExpansionError."""
@@ -133,28 +133,40 @@ class Expander:
     async def _work(self, name: str) -> None:
         volume = self._volumes.get(name)
         if volume is not None:
+            is_done = False
             with contain_errors("volume expansion", volume=name):
-                await self._expand_in_use(volume)
-            volume.is_queued = volume.mount_to_expand() is not None
+                is_done = await self._expand_in_use(volume)
+            volume.is_queued = not is_done and volume.mount_to_expand() is not None
             if volume.is_queued:
                 self._queue.recheck_after(name, volume.delay_s())
         self._queue.done(name)
 
-    async def _expand_in_use(self, volume: _Volume) -> None:
-        """Try once to expand a mounted volume. Kubernetes: `GenerateExpandInUseVolumeFunc`."""
+    async def _expand_in_use(self, volume: _Volume) -> bool:
+        """Try once to expand a mounted volume; return whether it needs no further try.
+
+        Kubernetes: `GenerateExpandInUseVolumeFunc`, which never stops if a driver has rounded up.
+        """
         async with volume.lock:
             mount = volume.mount_to_expand()
             if mount is None:
-                return
+                return True
             volume.failures += 1  # until it has succeeded, so that every error backs off
             try:
                 pvc = await self._read_pvc(mount)
-                volume.size = await self._expand(volume, mount, pvc) or volume.size
-                volume.failures = 0
+                if expansion.is_complete(pvc, pv_size=mount.pv_size, node_size=volume.size):
+                    new_size = volume.size
+                else:
+                    new_size = await self._expand(volume, mount, pvc)
             except ExpansionError as error:
                 name = mount.content.volume
                 text = f'NodeExpandVolume.NodeExpandVolume failed for volume "{name}" : {error}'
                 self._recorder.event(mount.pod, "Warning", "VolumeResizeFailed", text)
+                return False
+            volume.failures = 0
+            volume.size = new_size or volume.size
+            # If a sync has seen the PV grow again meanwhile, the next try follows that.
+            latest = volume.mount_to_expand() or mount
+            return bool(new_size) and latest.pv_size == mount.pv_size
 
     async def _expand_during_mount(self, volume: _Volume, mount: Expandable) -> None:
         """Finish a pending expansion. Raises NotMounted. Kubernetes: `expandVolumeDuringMount`."""

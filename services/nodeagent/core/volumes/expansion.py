@@ -132,6 +132,12 @@ def plan_attempt(pvc: PersistentVolumeClaim, pv_size: str) -> Attempt:
     )
 
 
+def is_complete(pvc: PersistentVolumeClaim, *, pv_size: str, node_size: str) -> bool:
+    """Return whether a node has all that the PVC asks for. A driver may have made the PV larger."""
+    attempt = plan_attempt(pvc, pv_size)
+    return attempt.is_recorded and quantity.parse(attempt.size) <= quantity.parse(node_size)
+
+
 def is_abandoned(pvc: PersistentVolumeClaim, attempt: Attempt) -> bool:
     """Return whether the user now requests another size than the one that is attempted."""
     return volumes.requested(pvc) != quantity.parse(attempt.size)

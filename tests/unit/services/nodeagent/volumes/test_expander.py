@@ -37,6 +37,7 @@ PENDING = {
 }
 """The status of a PVC once the resizer has done its half."""
 FINISHED = {"capacity": {"storage": "2Gi"}, "allocatedResources": {"storage": "2Gi"}}
+LARGER = PENDING | {"allocatedResources": {"storage": "3Gi"}}
 FAILING = ["FileSystemResizePending", "NodeResizeError"]
 OLD = pod("old", CLAIM)
 NEW = pod("new", CLAIM)
@@ -270,6 +271,17 @@ async def test_only_a_shared_volume_is_expanded_after_its_pvc_is_finished(
     await refresh(bench, references)
     assert driver.requested_gib == requested_gib
     assert stored_pvc(bench) == references.claims["data"]
+
+
+async def test_pv_that_the_driver_has_rounded_up_is_expanded_only_once(bench, driver, monkeypatch):
+    monkeypatch.setattr(expander, "POLL_S", 1000)  # only a sync begins another try
+    references = store(bench, PENDING, size="3Gi", request="2Gi", mode="ReadWriteMany")
+    await refresh(bench, references)
+    await refresh(bench, references)
+    assert progress(bench) == ("2Gi", "", [])
+    assert driver.requested_gib == [2]
+    await refresh(bench, store(bench, LARGER, size="3Gi", mode="ReadWriteMany"))
+    assert driver.requested_gib == [2, 3]
 
 
 async def test_old_resizers_pvc_shows_no_progress_and_no_error(bench, driver):
