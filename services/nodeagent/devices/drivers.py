@@ -48,11 +48,11 @@ class Driver:
         await self.channel.close()
 
     async def follow_connection(self, on_change: Callable[[], None]) -> None:
-        """Keep connecting until the driver is closed; call `on_change` when `is_connected` does."""
+        """Keep connecting until the driver is closed, and report each change of `is_connected`."""
         states = grpc.ChannelConnectivity
         while (state := self.channel.get_state(try_to_connect=True)) is not states.SHUTDOWN:
-            ends_it = states.TRANSIENT_FAILURE if self.is_connected else states.READY
-            if state is ends_it:
+            opposite = states.TRANSIENT_FAILURE if self.is_connected else states.READY
+            if state is opposite:
                 self.is_connected = not self.is_connected
                 on_change()
             await self.channel.wait_for_state_change(state)
@@ -101,8 +101,8 @@ class Drivers:
     def __init__(self) -> None:
         self.on_driver: Callable[[str], None] = lambda _name: None
         """Called with a driver's name when `get` has another result for it."""
-        self.lost = asyncio.Event()
-        """Set when a driver deregisters or disconnects."""
+        self.on_lost: Callable[[str], None] = lambda _name: None
+        """Called with a driver's name when its last instance deregisters or disconnects."""
         self._instances: Sequence[Driver] = ()
         """Oldest first. While a driver is being upgraded, two instances share its name."""
         self._chosen: dict[str, Driver] = {}
@@ -154,9 +154,10 @@ class Drivers:
         before = self._chosen
         connected = {driver.name: driver for driver in self._instances if driver.is_connected}
         self._chosen = {driver.name: driver for driver in self._instances} | connected
-        if self._connected_names - connected.keys():
-            self.lost.set()
+        lost_names = self._connected_names - connected.keys()
         self._connected_names = set(connected)
+        for name in sorted(lost_names):
+            self.on_lost(name)
         for name in sorted(before | self._chosen):
             if before.get(name) is not self._chosen.get(name):
                 self.on_driver(name)

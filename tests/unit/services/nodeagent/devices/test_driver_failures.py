@@ -185,3 +185,32 @@ async def test_a_killed_instance_gets_no_calls_and_the_last_one_loses_the_slices
             loop.cancel()
         await older.close()
         await newer.close()
+
+
+async def test_a_lost_driver_takes_only_its_own_slices_with_it(tmp_path):
+    def put_slice(name, driver_name):
+        spec = SLICE | {"driver": driver_name}
+        api.put(ResourceSlice, {"metadata": {"name": name}, "spec": spec})
+
+    def slice_names():
+        return [each.metadata.name for each in api.list(ResourceSlice)]
+
+    drivers = Drivers()
+    async with (
+        FakeObjects() as api,
+        dial(api.target, None) as channel,
+        asyncio.TaskGroup() as tasks,
+        registered(drivers, NameDriver(NAME, tmp_path / "cdi"), tmp_path) as driver,
+    ):
+        put_slice("left-over", "gone.example.com")
+        client = ObjectsClient(channel, field_manager="test")
+        slices = PublishedSlices(client, Config(node_name="n"), drivers, gone_s=0)
+        loop = tasks.create_task(slices.run())
+        await eventually(lambda: not slice_names())
+        put_slice("early", "about-to-register.example.com")
+        put_slice("own", NAME)
+        await drivers.changed([])
+        await eventually(lambda: "own" not in slice_names())
+        assert slice_names() == ["early"]
+        loop.cancel()
+        await driver.close()
