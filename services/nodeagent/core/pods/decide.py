@@ -9,8 +9,9 @@ The pod worker calls `decide` in each sync. The first of these cases that applie
 5. An init container is not done: run the init containers one after the other.
 6. Otherwise start, restart and stop each container on its own.
 
-Cases 5 and 6 also start ephemeral containers and apply resizes. A *run* is one execution of a
-container, so each restart is a new run.
+Cases 5 and 6 also start ephemeral containers and apply resizes. In any case, a pod's ResourceClaims
+are unprepared before it gets a terminal phase. A *run* is one execution of a container, so each
+restart is a new run.
 
 `Inputs` has the pod, its sandbox and runs (`observed`), the probe results (`health`), and recent
 failures to start a container or the sandbox (`failures`). Its `ending` is the reason why the node

@@ -139,7 +139,7 @@ class Inputs:
     backoffs: Mapping[str, Backoff]
     now: datetime
     failures: Mapping[str, Failure] = field(default_factory=dict)
-    """Start failures by container name, or by `SANDBOX`."""
+    """The last failed step, by container name or `SANDBOX`."""
     ending: PodFailure | None = None
     """Set if the node terminates the pod, for example by eviction."""
     shortage: str = ""

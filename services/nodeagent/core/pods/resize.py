@@ -60,7 +60,7 @@ class Resize:
     resources: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """The actual resources of each running container, and of all during a shortage."""
     allocated: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """The allocated requests of containers whose resize is deferred."""
+    """The allocated requests of the started containers, during a shortage."""
     error: str = ""
     """Why the pod's own cgroup lacks its new limits."""
 

@@ -278,15 +278,14 @@ class LocalImages:
 
         from .pull_sockets import create_socket
 
+        node = self._node_network
         return Puller(
             self.store,
             platform.machine(),
             insecure=self._insecure,
             mirrors=self._mirrors,
             docker_login=self._docker_login,
-            create_socket=partial(create_socket, self._node_network)
-            if self._node_network
-            else None,
+            create_socket=partial(create_socket, node) if node else None,
         )
 
     def remove_nameless_in_background(self) -> None:
