@@ -16,7 +16,10 @@ from pybernetes.formats.go_json import go_type as go_type
 from pybernetes.formats.yaml_limits import DUPLICATES_MAX
 
 DEPTH_MARGIN: Final = 16
-"""Nesting levels reserved for lists, tables and watch events; orjson's limit is 254."""
+"""Nesting levels reserved for lists, tables and watch events, within orjson's limit."""
+
+_ENCODER_DEPTH_MAX: Final = 254
+_PARSER_DEPTH_MAX: Final = 1024
 
 NODES_MAX: Final = 200_000
 """Maximum values in one body; in memory each can take a hundred times its encoded size."""
@@ -66,6 +69,19 @@ def check(value: Any, size: int) -> bytes:
     try:
         return orjson.dumps(nested)
     except orjson.JSONEncodeError:
+        raise JsonError("exceeded max depth") from None
+
+
+def check_text_depth(text: bytes) -> None:
+    """Apply the depth limit of `check` to valid JSON whose text is kept. Raises JsonError.
+
+    A text can be deeper than its value, which has only the last of two fields with the same name.
+    """
+    depth_max = _ENCODER_DEPTH_MAX - DEPTH_MARGIN
+    padding = _PARSER_DEPTH_MAX - depth_max
+    try:
+        orjson.loads(b"[" * padding + text + b"]" * padding)
+    except orjson.JSONDecodeError:
         raise JsonError("exceeded max depth") from None
 
 

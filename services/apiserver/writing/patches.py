@@ -78,10 +78,18 @@ class Patch:
         self._schema = schema
         self._changes, self._strict_errors = _parse_patch(request)
         if self._changes and opaque.is_in(schema):
-            if request.type is PatchType.JSON:
-                self._changes = opaque_patches.load_json_patch(request.body)
-            elif request.type is PatchType.MERGE:
-                self._changes = opaque_patches.load_merge_patch(request.body)
+            self._keep_texts(request.body)
+
+    def _keep_texts(self, body: bytes) -> None:
+        """Parse the patch again, so that opaque values get their spelling from it."""
+        try:
+            json_bodies.check_text_depth(body)
+        except JsonError as error:
+            raise BadRequest(f"error decoding patch: {error}") from None
+        if self._patch_type is PatchType.JSON:
+            self._changes = opaque_patches.load_json_patch(body)
+        elif self._patch_type is PatchType.MERGE:
+            self._changes = opaque_patches.load_merge_patch(body)
 
     def apply_to(
         self, old: Json, validation: FieldValidation, strategy: Strategy, manager: str
@@ -113,7 +121,7 @@ class Patch:
             managed_fields and trees.at(merged, _MANAGED_FIELDS) is managed_fields
         )
         copied = without_managers(merged) if keeps_managed_fields else merged
-        patched = _deep_copy(copied)
+        patched = _deep_copy(copied)  # this also checks the depth
         if not is_strategic and opaque.is_in(self._schema):
             patched = opaque_patches.copy_of_patched(self._schema, copied)
         is_custom_resource = self._schema.handling is not None

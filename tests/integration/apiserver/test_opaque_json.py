@@ -9,6 +9,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.formats import go_marshal
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
+from pybernetes.schema.opaque import Opaque
 from pybernetes.services.apiserver.wire import protobuf
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
 
@@ -124,6 +125,26 @@ def test_the_size_limit_counts_the_bytes_that_were_sent(server):
     status, reply = server.request("POST", CLASSES, too_large)
     assert status == 422
     assert "parameters: Too long: may not be more than 10240 bytes" in reply["message"]
+
+
+@pytest.mark.parametrize("depth", [300, 1020])
+def test_the_depth_limit_counts_a_value_that_a_duplicate_field_hides(server, depth):
+    name = f"depth-{depth}"
+    send(server, "POST", REVISIONS, body(REVISIONS, name, b"{}"))
+    text = b'{"a":%b,"a":1}' % (b"[" * depth + b"]" * depth)
+    head = {"apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": {"name": name}}
+    bodies = {
+        "application/json": body(REVISIONS, name, text),
+        protobuf.MEDIA_TYPE: protobuf.encode(head | {"data": Opaque({"a": 1}, text)}),
+        "application/merge-patch+json": b'{"data":%b}' % text,
+        "application/json-patch+json": b'[{"op":"add","path":"/data","value":%b}]' % text,
+    }
+    path = f"{REVISIONS}/{name}?fieldValidation=Ignore"
+    for media_type, content in bodies.items():
+        method = "PATCH" if "patch" in media_type else "PUT"
+        status, reply = server.request(method, path, content, headers={"Content-Type": media_type})
+        assert (media_type, status) == (media_type, 400)
+        assert "exceeded max depth" in reply["message"]
 
 
 def test_a_policy_can_read_an_opaque_value(tmp_path):
