@@ -28,7 +28,7 @@ from .raw import TIMEOUT_S as TIMEOUT_S
 from .raw import JsonEvent as JsonEvent
 from .raw import JsonPatch as JsonPatch
 from .raw import PatchType as PatchType
-from .raw import RawObjects, encode_object, selection_of
+from .raw import RawObjects, encode_body, selection_of
 
 DECODED_AT_ONCE = 500
 """A list call yields to the event loop after decoding this many objects."""
@@ -190,7 +190,7 @@ class ObjectsClient(RawObjects):
                     metadata["name"],
                     subresource,
                 ),
-                object=encode_object(kind.resource, body),
+                object=encode_body(kind.resource, body),
                 options=self._write_options,
             )
         )

@@ -12,6 +12,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Self
 
 import grpc
+import msgspec
 import orjson
 
 from pybernetes.component.rpc.progress import Progress
@@ -327,7 +328,7 @@ class RawObjects:
         return await self._calls.create(
             pb.CreateRequest(
                 ref=ref(resource, namespace, name, subresource),
-                object=encode_object(resource, obj),
+                object=encode_body(resource, obj),
                 options=self._write_options,
             )
         )
@@ -346,18 +347,23 @@ class RawObjects:
             pb.PatchRequest(
                 ref=ref(resource, namespace, name, subresource),
                 type=patch_type.value,
-                patch=orjson.dumps(patch),
+                patch=encode_body(resource, patch),
                 options=self._write_options,
                 force=force,
             )
         )
 
 
-def encode_object(resource: Resource, obj: Json) -> bytes:
-    """Return an object's JSON, escaped as Go's if the API server keeps the bytes of a part."""
-    encoded = orjson.dumps(obj)
+def encode_body(resource: Resource, body: Json | JsonPatch) -> bytes:
+    """Encode an object or a patch, escaped as in Go if the API server keeps the bytes of a part."""
     has_opaque_json = resource.group == "resource.k8s.io" or resource.kind == "ControllerRevision"
-    return go_marshal.escape(encoded) if has_opaque_json else encoded
+    if not has_opaque_json:
+        return orjson.dumps(body)
+    try:
+        encoded = orjson.dumps(body)
+    except orjson.JSONEncodeError:  # opaque JSON from another object may have a huge integer
+        encoded = msgspec.json.encode(body)
+    return go_marshal.escape(encoded)
 
 
 def _parse_json(encoded: bytes) -> Json:

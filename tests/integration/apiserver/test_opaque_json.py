@@ -5,6 +5,8 @@ from random import Random
 
 import pytest
 
+from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
+from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
 from pybernetes.formats import go_marshal
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -145,6 +147,23 @@ def test_the_depth_limit_counts_a_value_that_a_duplicate_field_hides(server, dep
         status, reply = server.request(method, path, content, headers={"Content-Type": media_type})
         assert (media_type, status) == (media_type, 400)
         assert "exceeded max depth" in reply["message"]
+
+
+async def test_a_client_can_copy_parameters_with_an_integer_beyond_64_bits(server):
+    send(server, "POST", CLASSES, body(CLASSES, "huge", b'{"a":%d}' % 10**20))
+    channel = dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN])
+    try:
+        client = ObjectsClient(channel, field_manager="test")
+        (config,) = (await client.get(DeviceClass, "huge")).spec.config
+        opaque = {"driver": "example.com", "parameters": config.opaque.parameters}
+        spec = {"config": [{"opaque": opaque}]}
+        claim = {"metadata": {"name": "huge"}, "spec": {"devices": spec}}
+        created = await client.create(ResourceClaim, claim, "default")
+        patched = await client.patch(DeviceClass, "huge", {"spec": spec})
+    finally:
+        await channel.close()
+    assert created.spec.devices.config[0].opaque.parameters == {"a": 10**20}
+    assert patched.spec.config == (config,)
 
 
 def test_a_policy_can_read_an_opaque_value(tmp_path):
