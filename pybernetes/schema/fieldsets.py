@@ -214,7 +214,13 @@ def escaped(fields: Fields) -> Fields:
 
 
 def _escaped(fields: Fields) -> Fields:
-    return {
-        go_marshal.escape(step.encode()).decode() if step[0] in "kv" else step: _escaped(children)
-        for step, children in fields.items()
-    }
+    result: Fields = {}
+    for step, children in fields.items():
+        is_list_item = step[0] in "kv"
+        new_step = go_marshal.escape(step.encode()).decode() if is_list_item else step
+        new_children = _escaped(children)
+        # During an upgrade, an older API server can add its own spelling next to ours.
+        if new_step in result:
+            new_children = _union_of_children(result[new_step], new_children)
+        result[new_step] = new_children
+    return result

@@ -97,3 +97,11 @@ def test_unescaped_steps_name_the_same_items(is_stored: bool) -> None:
     key = fieldsets.key_step({"name": "<a>"})
     assert key == r'k:{"name":"\u003ca\u003e"}'
     assert owned.fields == {"f:a&b": {key: {fieldsets.value_step("a&b"): {}}}}
+
+
+def test_both_spellings_of_a_step_keep_their_fields() -> None:
+    key = fieldsets.key_step({"name": "a&b"})
+    fields = {key: {".": {}, "f:name": {}}, 'k:{"name":"a&b"}': {"f:value": {}}}
+    entry = {"operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1"}
+    (owned,) = entries.read([entry | {"fieldsV1": fields}], is_stored=True).values()
+    assert owned.fields == {key: {".": {}, "f:name": {}, "f:value": {}}}
