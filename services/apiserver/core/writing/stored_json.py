@@ -8,10 +8,8 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import opaque, scheme
 from pybernetes.schema.types import Type
 
-from ..custom import spelling
+from ..custom import definition, spelling
 from ..watching.entry import Entry, value_of
-
-_CRD_GROUP = "apiextensions.k8s.io"
 
 
 def parse(resource: Resource, entry: Entry) -> Json:
@@ -31,7 +29,7 @@ def encode_unstored(resource: Resource, tree: Json) -> bytes:
 
 
 def _spelled(resource: Resource, tree: Json, previous: Entry | None) -> Json:
-    if resource.group == _CRD_GROUP or _built_in_type(resource) is None:
+    if resource.group == definition.GROUP or _built_in_type(resource) is None:
         return spelling.spelled(tree, previous.raw if previous else None)
     return tree
 

@@ -336,7 +336,8 @@ def test_field_ownership_follows_list_and_map_types() -> None:
 
 def test_untyped_object_that_becomes_a_number_loses_its_fields() -> None:
     shape = schema(a=PRESERVED).shape
-    number, fields = obj(a=1), obj(a={"b": 1})
+    number = obj(a=1)
+    fields = obj(a={"b": 1})
     differences = apply.compare(shape, fields, number)
     assert differences.changed == {"f:spec": {"f:a": {}}}
     assert differences.removed == {"f:spec": {"f:a": {"f:b": {}}}}
