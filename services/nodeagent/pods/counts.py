@@ -85,21 +85,18 @@ class Counts:
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
-        self._user_namespace_sandboxes: Counter[str] = Counter()
+        self._user_namespace_starts: Counter[str] = Counter()
         """Keyed by the suffix of the metric's name: "total" or "errors_total"."""
 
-    @contextmanager
-    def track_sandbox(self, pod: Pod) -> Iterator[None]:
-        """Count a sandbox's creation, and any failure of it, if the pod has a user namespace."""
-        has_user_namespace = pod.spec.host_users is False
-        if has_user_namespace:
-            self._user_namespace_sandboxes["total"] += 1
-        try:
-            yield
-        except Exception:
-            if has_user_namespace:
-                self._user_namespace_sandboxes["errors_total"] += 1
-            raise
+    def record_pod_start(self, pod: Pod) -> None:
+        """Count an attempt to create a pod's sandbox, if the pod has a user namespace."""
+        if pod.spec.host_users is False:
+            self._user_namespace_starts["total"] += 1
+
+    def record_pod_start_error(self, pod: Pod) -> None:
+        """Count a failure of such an attempt, or of the first containers in the new sandbox."""
+        if pod.spec.host_users is False:
+            self._user_namespace_starts["errors_total"] += 1
 
     @contextmanager
     def track_operation(self, name: str) -> Iterator[None]:
@@ -162,11 +159,11 @@ class Counts:
             self._terminations.items(),
         )
         for suffix, help in (
-            ("total", "Sandbox starts of pods with a user namespace."),
-            ("errors_total", "Failed sandbox starts of pods with a user namespace."),
+            ("total", "Starts of pods with a user namespace."),
+            ("errors_total", "Failed starts of pods with a user namespace."),
         ):
             name = f"kubelet_started_user_namespaced_pods_{suffix}"
-            yield labelled(name, help, (), [((), self._user_namespace_sandboxes[suffix])])
+            yield labelled(name, help, (), [((), self._user_namespace_starts[suffix])])
         yield labelled_histogram(
             f"{prefix}_duration_seconds",
             "Latency of container runtime operations.",

@@ -39,6 +39,7 @@ from ..core.pods.plan import (
 from ..core.pods.resize import with_effective_resources
 from ..core.pods.restarts import (
     KUBELET_PULL_RETRY,
+    NOT_MOUNTED,
     PULL_FAILED,
     QUICK_RETRY,
     Backoff,
@@ -69,6 +70,11 @@ class StepRunner:
         """The start that is in progress, which includes the postStart hook."""
         self.is_released = False
         """Whether the pod's volumes, devices and address have been released."""
+        self._is_pod_starting = False
+        """True from the creation of a sandbox until its first containers have been tried.
+
+        A kubelet does both in one `SyncPod`, whose first error counts as a failed start of the pod.
+        """
         self._actions = actions
         self._clock = clock
         self._latest_pod = latest_pod
@@ -99,6 +105,9 @@ class StepRunner:
                 self._log(step)
                 with self._metrics.track_operation(OPERATIONS[type(step)]):
                     await self._perform_step(step, observed)
+        started = [step.name for step in plan.steps if isinstance(step, StartContainer)]
+        if not all(map(self._awaits_volumes, started)):
+            self._is_pod_starting = False
 
     def forget_failures(self) -> None:
         """Allow failed steps again at once. Like a kubelet, a strict node keeps a pull back-off."""
@@ -110,6 +119,10 @@ class StepRunner:
     async def release_network(self) -> None:
         """Release a terminal pod's resources, and record whether that succeeded."""
         self.is_released = await self._actions.release_network(self._pod)
+
+    def _awaits_volumes(self, name: str) -> bool:
+        """Whether a container's start failed at its volumes, which precede a kubelet's sandbox."""
+        return name in self.failures and self.failures[name].reason == NOT_MOUNTED
 
     def _log(self, *steps: Step) -> None:
         meta = self._pod.metadata
@@ -134,11 +147,10 @@ class StepRunner:
         if had_sandbox:
             text = "Pod sandbox changed, it will be killed and re-created."
             self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
+        self._metrics.record_pod_start(self._pod)
+        self._is_pod_starting = True
         try:
-            with (
-                self._convert_errors("FailedCreatePodSandBox"),
-                self._metrics.track_sandbox(self._pod),
-            ):
+            with self._convert_errors("FailedCreatePodSandBox"):
                 await self._actions.create_sandbox(self._pod)
         except StartError as error:
             self._record_failure(step, SANDBOX, error)
@@ -200,6 +212,9 @@ class StepRunner:
         """Record a failed operation of the runtime on a container or the sandbox."""
         self._metrics.record_error(OPERATIONS[type(step)])
         self._back_off(name, error)
+        if self._is_pod_starting and not self._awaits_volumes(name):
+            self._is_pod_starting = False
+            self._metrics.record_pod_start_error(self._pod)
 
     def _back_off(self, name: str, error: StartError) -> None:
         """Set the time at which a failed step is retried, and emit an event."""
