@@ -295,7 +295,7 @@ def _add_edits(edits: cdi.Edits, response: pb.ContainerAllocateResponse) -> None
     edits.default_env.update(response.envs)
     edits.annotations.update(response.annotations)
     edits.devices.update({device.container_path: device.host_path for device in response.devices})
-    edits.mounts += [
+    edits.plugin_mounts += [
         cdi.HostPath(mount.host_path, mount.container_path, mount.read_only)
         for mount in response.mounts
     ]

@@ -48,7 +48,6 @@ from ..core.volumes.pvc import annotated_groups
 from ..devices.pods import PodDevices
 from ..host import log_links
 from ..runtime.protocol import (
-    BoundMount,
     ContainerConfig,
     ContainerRuntime,
     SandboxConfig,
@@ -259,9 +258,7 @@ class PodActions:
         )
         # `edits` are the variables, mounts and device files that the container's devices add.
         cdi_names, edits = await self.devices.edits(pod, container)
-        device_mounts = [
-            BoundMount(mount.source, mount.target, mount.read_only) for mount in edits.mounts
-        ]
+        device_mounts = await self.volumes.bind_for_devices(edits)
         if nested_points := mount_points.find_nested(pod, container, bound.mounts):
             await in_thread(mount_points.create, nested_points)
         command, arguments = env.command(container, variables)

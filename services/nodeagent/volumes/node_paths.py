@@ -15,6 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from ..config import Config
+from ..core.devices.cdi import HostPath
+from ..core.pods.environment import ConfigError
 from ..core.volumes import extra_mounts
 from ..core.volumes.kinds import Content, Host, Local, label
 from ..core.volumes.mounts import Mount
@@ -68,6 +70,23 @@ class NodePaths:
         except OSError as error:
             raise setup_error(label(content), error) from error
         return content
+
+    def bind_for_plugin(self, mount: HostPath) -> BoundMount:
+        """Return a device plugin's mount, whose source is like a hostPath without a type.
+
+        A missing source becomes a directory. Raises OSError or ConfigError. Source: containerd's
+        `WithMounts`.
+        """
+        if not os.path.isabs(mount.source):
+            raise ConfigError(f'the host path "{mount.source}" of a device plugin is not absolute')
+        declared = Host(mount.target, os.path.normpath(mount.source), "", mount.read_only)
+        located = self.locate(declared)
+        assert isinstance(located, Host)
+        try:
+            source = str(paths.prepare_host_path(located, self._data_dir))
+        except PermissionError:  # the runtime may have more rights; if not, it reports the error
+            source = located.path
+        return BoundMount(source, mount.target, located.read_only)
 
     def forbidden_paths(self, contents: Iterable[Content]) -> list[str]:
         """Return the paths that become private only because the agent's user may not stat them."""

@@ -28,6 +28,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
+from ..core.devices.cdi import Edits
 from ..core.images.pull_secrets import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
@@ -206,6 +207,15 @@ class PodVolumes:
                 self._node_paths.add_nested, bound, container_mounts, volumes.declared
             )
         return ContainerVolumes(bound, devices(container, volumes.paths))
+
+    async def bind_for_devices(self, edits: Edits) -> list[BoundMount]:
+        """Return the mounts that a container's devices add. Raises OSError or ConfigError."""
+        of_plugins = [
+            await in_thread(self._node_paths.bind_for_plugin, mount)
+            for mount in edits.plugin_mounts
+        ]
+        of_cdi = [BoundMount(mount.source, mount.target, mount.read_only) for mount in edits.mounts]
+        return [*of_plugins, *of_cdi]
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""

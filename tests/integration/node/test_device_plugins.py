@@ -37,6 +37,8 @@ class Gpus(pb_grpc.DevicePluginServicer):
         self.lists: asyncio.Queue[dict[str, str]] = asyncio.Queue()
         self.lists.put_nowait(dict.fromkeys("abc", "Healthy"))
         self.started: list[list[str]] = []
+        self.mounts = {"/driver": "/etc/passwd"}
+        """The node's paths, by their paths in the container."""
 
     async def GetDevicePluginOptions(self, request: Any, context: Any) -> Any:
         return pb.DevicePluginOptions(
@@ -66,9 +68,8 @@ class Gpus(pb_grpc.DevicePluginServicer):
             envs={"GPUS": ",".join(container_request.devices_ids)}
         )
         container_response.devices.add(container_path="/dev/gpu", host_path="/dev/zero")
-        container_response.mounts.add(
-            container_path="/driver", host_path="/etc/passwd", read_only=True
-        )
+        for target, source in self.mounts.items():
+            container_response.mounts.add(container_path=target, host_path=source, read_only=True)
         return response
 
     async def PreStartContainer(self, request: Any, context: Any) -> Any:
@@ -155,6 +156,26 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
         async with registered(node.config.data_dir) as plugin:
             assert (await node.ended("next")).message == "c,b,a"
             assert plugin.started == [["c", "b", "a"]]
+
+
+@pytest.mark.needs("root")
+async def test_the_sources_of_a_plugins_mounts_are_like_host_paths(tmp_path: Path) -> None:
+    missing = tmp_path / "not" / "there"
+    async with (
+        pod_bench.running(tmp_path, free_network(), "process") as node,
+        registered(node.config.data_dir) as plugin,
+    ):
+        (node.config.data_dir / "device-plugins" / "version").write_text("7")
+        plugin.mounts = {
+            "/missing": str(missing),
+            "/version": "/var/lib/kubelet/device-plugins/version",
+        }
+        await node.watch_until(lambda: counts(node) == ("3", "3"))
+        script = f"(stat -c '%F %a' /missing; cat /version) > {MESSAGE}"
+        main = gpu_container(1, script=script, terminationMessagePath=MESSAGE)
+        node.run("web", containers=[main])
+        assert (await node.ended("web")).message == "directory 755\n7"
+    assert missing.is_dir()
 
 
 class Agent:

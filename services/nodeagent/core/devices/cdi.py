@@ -31,6 +31,9 @@ class Edits:
 
     env: dict[str, str] = field(default_factory=dict)
     mounts: list[HostPath] = field(default_factory=list)
+    """The mounts of CDI devices, whose sources must exist."""
+    plugin_mounts: list[HostPath] = field(default_factory=list)
+    """The mounts of device plugins, whose sources are treated as hostPaths without a type."""
     devices: dict[str, str] = field(default_factory=dict)
     """Maps device paths in the container to paths on the host."""
     groups: list[int] = field(default_factory=list)
