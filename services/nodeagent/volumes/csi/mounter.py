@@ -67,7 +67,7 @@ class CsiMounter:
         self._registry = registry
         self.staging = Staging(client, config.data_dir, registry)
         self._expanding: set[VolumeKey] = set()
-        """The volumes whose NodeExpandVolume call is under way."""
+        """The volumes whose NodeExpandVolume call is under way, or waits for the lock."""
 
     async def mount(self, pod: Pod, volume: Csi, pod_dir: Path, *, again: bool = False) -> Path:
         """Mount a volume if necessary and return its path. Raises ConfigError, ApiError, OSError.
@@ -77,8 +77,7 @@ class CsiMounter:
         target = pod_dir / volume.name
         key = VolumeKey(volume.driver, volume.handle)
         was_mounted = await in_thread(_is_fully_mounted, target)
-        # A republish would wait for an expansion, and hold up the restarts of the pod's containers.
-        if was_mounted and (not again or key in self._expanding):
+        if was_mounted and not again:
             return target
         driver_object = await self._get_or_none(CSIDriver, volume.driver)
         if again and not (driver_object is not None and driver_object.spec.requires_republish):
@@ -104,6 +103,10 @@ class CsiMounter:
             secrets=secrets,
             volume_context=context,
         )
+        # A republish would wait for an expansion, and hold up the restarts of the pod's containers.
+        # Nothing may be awaited between this check and the lock.
+        if was_mounted and key in self._expanding:
+            return target
         record_path = records.path_of_target(target)
         async with self.staging.lock(key):
             earlier = records.read(record_path)
@@ -159,12 +162,12 @@ class CsiMounter:
             secrets=secrets,
         )
         key = VolumeKey(volume.driver, volume.handle)
-        async with self.staging.lock(key):
-            self._expanding.add(key)
-            try:
+        self._expanding.add(key)
+        try:
+            async with self.staging.lock(key):
                 await driver.expand(expand_request)
-            finally:
-                self._expanding.remove(key)
+        finally:
+            self._expanding.discard(key)
 
     async def _stage(
         self, driver: Driver, volume: Csi, publish_request: pb.NodePublishVolumeRequest

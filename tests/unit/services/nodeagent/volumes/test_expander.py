@@ -238,6 +238,21 @@ async def test_container_restarts_while_an_expansion_hangs(bench, driver):
     assert progress(bench) == ("1Gi", "NodeResizeInProgress", ["FileSystemResizePending"])
 
 
+async def test_republish_gives_way_to_an_expansion_that_overtakes_it(bench, driver, monkeypatch):
+    client = bench.volumes.driver(NAME)
+
+    async def overtaken_features():
+        monkeypatch.delattr(client, "features")
+        await bench.bind(OLD, store(bench, PENDING))
+        await eventually(lambda: driver.requested_gib)
+        return await client.features()
+
+    driver.may_answer.clear()
+    monkeypatch.setattr(client, "features", overtaken_features)
+    await bench.volumes.refresh(OLD, store(bench, {}, size="1Gi"), "")
+    assert progress(bench) == ("1Gi", "NodeResizeInProgress", ["FileSystemResizePending"])
+
+
 async def test_failed_status_write_is_retried(bench, driver):
     references = store(bench, PENDING)
     bench.fake.fail("Patch", Unavailable("down"))
