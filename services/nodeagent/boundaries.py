@@ -8,16 +8,15 @@ runtime.
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
+
+import grpc
 
 from pybernetes.component import run
 from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.tasks import TaskGroup, leaves
-
-if TYPE_CHECKING:
-    from grpc.aio import AioRpcError
 
 T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
@@ -39,10 +38,30 @@ def raise_if_exhausted(error: BaseException) -> None:
         raise error
 
 
-def format_rpc_error(error: "AioRpcError") -> str:
+def format_rpc_error(error: grpc.aio.AioRpcError) -> str:
     """Return the error of a call to a driver or plugin, worded as by Go's gRPC."""
     code = error.code().name.title().replace("_", "")
     return f"rpc error: code = {code} desc = {error.details()}"
+
+
+@contextmanager
+def closed_as_unavailable() -> Iterator[None]:
+    """Make a call to a driver or plugin raise UNAVAILABLE if another task closes its channel.
+
+    That happens whenever one deregisters. gRPC would raise UsageError for a new call, and for one
+    in progress CancelledError, which would silently end the calling task.
+    """
+    try:
+        yield
+    except (grpc.aio.UsageError, asyncio.CancelledError) as error:
+        task = asyncio.current_task()
+        if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
+            raise
+        code = grpc.StatusCode.UNAVAILABLE
+        details = "the client connection is closing"
+        raise grpc.aio.AioRpcError(
+            code, grpc.aio.Metadata(), grpc.aio.Metadata(), details
+        ) from error
 
 
 @contextmanager

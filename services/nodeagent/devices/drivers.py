@@ -20,7 +20,7 @@ from pybernetes.rpc.csi import registration_pb2
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.tasks import TaskGroup
 
-from ..boundaries import format_rpc_error
+from ..boundaries import closed_as_unavailable, format_rpc_error
 from ..core.pods.environment import ConfigError
 
 TYPE: Final = "DRAPlugin"
@@ -79,7 +79,8 @@ class Driver:
             response_deserializer=response_type.FromString,
         )
         try:
-            response: Response = await call(request, timeout=CALL_TIMEOUT_S)
+            with closed_as_unavailable():
+                response: Response = await call(request, timeout=CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             raise ConfigError(f"{method}: {format_rpc_error(error)}") from error
         return response

@@ -13,6 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.rpc.dra import health_pb2 as pb
 from pybernetes.rpc.dra import health_pb2_grpc as pb_grpc
 
+from ..boundaries import closed_as_unavailable
 from ..core.devices.health import UNKNOWN, DeviceKey, Health
 from .drivers import Driver
 
@@ -35,15 +36,16 @@ async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) ->
     expiries: dict[DeviceKey, asyncio.TimerHandle] = {}
     while True:
         try:
-            async for response in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
-                for entry in response.devices:
-                    key = (driver.name, entry.device.pool_name, entry.device.device_name)
-                    if key in expiries:
-                        expiries[key].cancel()
-                    valid_s = max(entry.health_check_timeout_seconds, 0) or VALID_S
-                    expiries[key] = loop.call_later(valid_s, report, key, UNKNOWN)
-                    health = NAMES.get(entry.health, "Unknown")
-                    report(key, (health, _truncate(entry.message)))
+            with closed_as_unavailable():
+                async for response in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
+                    for entry in response.devices:
+                        key = (driver.name, entry.device.pool_name, entry.device.device_name)
+                        if key in expiries:
+                            expiries[key].cancel()
+                        valid_s = max(entry.health_check_timeout_seconds, 0) or VALID_S
+                        expiries[key] = loop.call_later(valid_s, report, key, UNKNOWN)
+                        health = NAMES.get(entry.health, "Unknown")
+                        report(key, (health, _truncate(entry.message)))
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 return

@@ -3,10 +3,10 @@
 import asyncio
 import os
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import grpc
 
@@ -19,7 +19,7 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
-from ..boundaries import contain_errors, format_rpc_error, run_with_retries
+from ..boundaries import closed_as_unavailable, contain_errors, format_rpc_error, run_with_retries
 from ..core.devices.allocation import HEALTHY, registration_error
 
 CONNECT_TIMEOUT_S: Final = 10.0
@@ -27,7 +27,6 @@ CALL_TIMEOUT_S: Final = 30.0
 """The timeout of a device plugin call. Source: the kubelet's timeout for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
 """The name of the gRPC server's private socket; see `Registration.serve`."""
-Response = TypeVar("Response")
 
 log = get_logger("device-plugins")
 
@@ -52,9 +51,10 @@ class Plugin:
     async def connect(self) -> None:
         """Wait until the plugin responds, and read its options."""
         get_options = self._stub.GetDevicePluginOptions
-        self.options = await _call(
-            get_options(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
-        )
+        with _as_plugin_error():
+            self.options = await get_options(
+                pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True
+            )
 
     async def close(self) -> None:
         await self._channel.close()
@@ -79,14 +79,16 @@ class Plugin:
             must_include_deviceIDs=sorted(included),
             allocation_size=count,
         )
-        response = await _call(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
+        with _as_plugin_error():
+            response = await self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S)
         return response.container_responses[0].deviceIDs if response.container_responses else ()
 
     async def allocate(self, ids: Sequence[str]) -> bytes:
         """Allocate devices; return the serialized ContainerAllocateResponse."""
         request = pb.AllocateRequest()
         request.container_requests.add(devices_ids=ids)
-        response = await _call(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
+        with _as_plugin_error():
+            response = await self._stub.Allocate(request, timeout=CALL_TIMEOUT_S)
         if not response.container_responses:
             raise PluginError("no containers return in allocation response")
         return response.container_responses[0].SerializeToString()
@@ -94,12 +96,15 @@ class Plugin:
     async def pre_start(self, ids: Sequence[str]) -> None:
         """Call PreStartContainer for these devices."""
         request = pb.PreStartContainerRequest(devices_ids=ids)
-        await _call(self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S))
+        with _as_plugin_error():
+            await self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S)
 
 
-async def _call(call: Awaitable[Response]) -> Response:
+@contextmanager
+def _as_plugin_error() -> Iterator[None]:
     try:
-        return await call
+        with closed_as_unavailable():
+            yield
     except grpc.aio.AioRpcError as error:
         is_temporary = error.code() is grpc.StatusCode.UNAVAILABLE
         raise PluginError(format_rpc_error(error), is_temporary=is_temporary) from error

@@ -1,8 +1,8 @@
 """The gRPC client for one CSI driver of this node, which listens on a Unix socket."""
 
-from collections.abc import Awaitable
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 
@@ -10,14 +10,13 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import v1_pb2 as pb
 from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 
-from ...boundaries import format_rpc_error
+from ...boundaries import closed_as_unavailable, format_rpc_error
 from ...core.pods.environment import ConfigError
 from ...core.volumes import kubelet_dir
 from ...core.volumes.expansion import Cause, ExpansionError
 
 CALL_TIMEOUT_S = 120.0
 """The timeout of a CSI call, as in Kubernetes."""
-T = TypeVar("T")
 _EXPANSION_CAUSES = {
     grpc.StatusCode.FAILED_PRECONDITION: Cause.IN_USE,
     grpc.StatusCode.INVALID_ARGUMENT: Cause.INFEASIBLE,
@@ -61,39 +60,45 @@ class Driver:
     async def info(self) -> pb.NodeGetInfoResponse:
         """Call NodeGetInfo, which returns the node's ID and volume limit."""
         request = pb.NodeGetInfoRequest()
-        return await _call(self._stub.NodeGetInfo(request, timeout=CALL_TIMEOUT_S))
+        with _as_config_error():
+            return await self._stub.NodeGetInfo(request, timeout=CALL_TIMEOUT_S)
 
     async def features(self) -> frozenset[int]:
         """Return the driver's node capabilities; the result is cached."""
         if self._features is None:
             request = pb.NodeGetCapabilitiesRequest()
-            call = self._stub.NodeGetCapabilities(request, timeout=CALL_TIMEOUT_S)
-            response = await _call(call)
+            with _as_config_error():
+                response = await self._stub.NodeGetCapabilities(request, timeout=CALL_TIMEOUT_S)
             self._features = frozenset(capability.rpc.type for capability in response.capabilities)
         return self._features
 
     async def stage(self, request: pb.NodeStageVolumeRequest) -> None:
         """Call NodeStageVolume."""
-        await _call(self._stub.NodeStageVolume(request, timeout=CALL_TIMEOUT_S))
+        with _as_config_error():
+            await self._stub.NodeStageVolume(request, timeout=CALL_TIMEOUT_S)
 
     async def unstage(self, volume_id: str, path: str) -> None:
         """Call NodeUnstageVolume."""
         request = pb.NodeUnstageVolumeRequest(volume_id=volume_id, staging_target_path=path)
-        await _call(self._stub.NodeUnstageVolume(request, timeout=CALL_TIMEOUT_S))
+        with _as_config_error():
+            await self._stub.NodeUnstageVolume(request, timeout=CALL_TIMEOUT_S)
 
     async def publish(self, request: pb.NodePublishVolumeRequest) -> None:
         """Call NodePublishVolume."""
-        await _call(self._stub.NodePublishVolume(request, timeout=CALL_TIMEOUT_S))
+        with _as_config_error():
+            await self._stub.NodePublishVolume(request, timeout=CALL_TIMEOUT_S)
 
     async def unpublish(self, volume_id: str, path: str) -> None:
         """Call NodeUnpublishVolume."""
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume_id, target_path=path)
-        await _call(self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S))
+        with _as_config_error():
+            await self._stub.NodeUnpublishVolume(request, timeout=CALL_TIMEOUT_S)
 
     async def expand(self, request: pb.NodeExpandVolumeRequest) -> None:
         """Call NodeExpandVolume. Raises ExpansionError. Kubernetes: `nodeExpandWithClient`."""
         try:
-            await self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S)
+            with closed_as_unavailable():
+                await self._stub.NodeExpandVolume(request, timeout=CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             cause = _EXPANSION_CAUSES.get(error.code(), Cause.OTHER)
             separator = " " if cause is Cause.INFEASIBLE else " : "
@@ -101,9 +106,11 @@ class Driver:
             raise ExpansionError(f"{text}{format_rpc_error(error)}", cause) from error
 
 
-async def _call(call: Awaitable[T]) -> T:
+@contextmanager
+def _as_config_error() -> Iterator[None]:
     try:
-        return await call
+        with closed_as_unavailable():
+            yield
     except grpc.aio.AioRpcError as error:
         kind = ConfigError if error.code() in _UNCERTAIN_CODES else FinalError
         raise kind(format_rpc_error(error)) from error

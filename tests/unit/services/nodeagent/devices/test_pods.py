@@ -21,6 +21,7 @@ from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.devices import cdi
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError
+from pybernetes.services.nodeagent.devices import health as device_health
 from pybernetes.services.nodeagent.devices.drivers import TYPE, Drivers
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
@@ -202,6 +203,23 @@ async def test_newest_driver_instance_is_used_during_a_rolling_update(bench: Ben
         await changed.get()
         await bench.devices.release("web")
         assert bench.devices.pods() == set()
+
+
+async def test_health_is_followed_past_the_closing_of_a_driver(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The plugin watcher closes a driver before it tells the device manager."""
+    monkeypatch.setattr(device_health, "RETRY_S", 0)
+    async with running_driver(bench):
+        driver = bench.devices.drivers.get(NAME)
+        await driver.close()
+        following = asyncio.create_task(device_health.follow(driver, lambda _key, _health: None))
+        for _ in range(5):
+            await asyncio.sleep(0)
+        assert not following.done()
+        following.cancel()
+        await asyncio.wait([following])
+        assert following.cancelled()
 
 
 async def test_resource_slices_of_an_unregistered_driver_are_deleted(tmp_path: Path) -> None:
