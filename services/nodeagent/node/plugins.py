@@ -88,6 +88,8 @@ class Plugins:
         self._handlers = handlers
         self._registered: dict[Socket, _Registration | None] = {}
         """The plugin behind each socket; None if its type has no handler."""
+        self._outdated_types: set[str] = set()
+        """The types whose handlers have yet to accept the current plugins."""
         self._data_dir = config.data_dir.absolute()
         # `run` sets these short aliases, since a socket's path has at most 107 bytes.
         self._short_registry_dir = ""
@@ -106,6 +108,7 @@ class Plugins:
         """Reconcile whenever the directory changes, and with backoff after a failure."""
         watcher = DirectoryWatcher(registry_dir(self._config))
         entries: set[Path] = set()
+        self._outdated_types = set(self._handlers)
         failures = 0
         try:
             while True:
@@ -130,26 +133,38 @@ class Plugins:
         for socket in self._registered.keys() - sockets:
             if (removed := self._registered.pop(socket)) is not None:
                 log.info("plugin unregistered", name=removed.plugin.name, type=removed.type)
+                self._outdated_types.add(removed.type)
                 await removed.plugin.close()
         has_failed = False
         for socket in sorted(sockets - self._registered.keys()):
             try:
-                self._registered[socket] = await self._register(socket.path)
+                registration = await self._register(socket.path)
             except grpc.aio.AioRpcError as error:
                 log.warning("plugin not registered", socket=str(socket.path), why=error.details())
                 has_failed = True
             except ConfigError as error:  # a driver may start later than its registrar
                 log.warning("plugin refused", socket=str(socket.path), why=str(error))
                 has_failed = True
-        for type_, handler in self._handlers.items():
-            registrations = filter(None, self._registered.values())
-            plugins = [entry.plugin for entry in registrations if entry.type == type_]
-            try:
-                await handler.changed(plugins)
-            except errors.ApiError as error:  # the node may have to register first
-                log.info("cannot publish registered plugins", type=type_, why=error.message)
-                has_failed = True
-        return not has_failed
+            else:
+                self._registered[socket] = registration
+                # The plugin has been told that it is registered, and the next socket may hang.
+                if registration is not None:
+                    await self._announce(registration.type)
+        for type_ in sorted(self._outdated_types):
+            await self._announce(type_)
+        return not (has_failed or self._outdated_types)
+
+    async def _announce(self, type_: str) -> None:
+        """Give a handler its current plugins."""
+        registrations = filter(None, self._registered.values())
+        plugins = [entry.plugin for entry in registrations if entry.type == type_]
+        try:
+            await self._handlers[type_].changed(plugins)
+        except errors.ApiError as error:  # the node may have to register first
+            log.info("cannot publish registered plugins", type=type_, why=error.message)
+            self._outdated_types.add(type_)
+        else:
+            self._outdated_types.discard(type_)
 
     async def _register(self, path: Path) -> _Registration | None:
         """Call GetInfo on a plugin, and notify it of its registration status.

@@ -32,6 +32,7 @@ from pybernetes.testing.node_plugin import listening
 from tests.support import builders
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 NAME = "names.example.com"
 
@@ -220,6 +221,21 @@ async def test_health_is_followed_past_the_closing_of_a_driver(
         following.cancel()
         await asyncio.wait([following])
         assert following.cancelled()
+
+
+async def test_a_driver_does_not_wait_for_the_handler_of_another_type(bench: Bench) -> None:
+    class Stalled(Drivers):
+        """Like the handler of CSI drivers while the API server does not answer."""
+
+        async def changed(self, plugins: Any) -> None:
+            await asyncio.Event().wait()
+
+    drivers = bench.devices.drivers
+    plugins = Plugins(bench.config, {"CSIPlugin": Stalled(), TYPE: drivers})
+    async with dra_driver.running(bench.driver, bench.socket), asyncio.TaskGroup() as tasks:
+        watching = tasks.create_task(plugins.run())
+        await eventually(lambda: drivers.connected_names() == {NAME})
+        watching.cancel()
 
 
 async def test_resource_slices_of_an_unregistered_driver_are_deleted(tmp_path: Path) -> None:
