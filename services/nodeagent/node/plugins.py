@@ -116,6 +116,7 @@ class Plugins:
                 try:
                     async with asyncio.timeout(wait_s if failures else None):
                         entries = await watcher.changed()  # all paths in the directory
+                    failures = 0  # a new socket must not inherit the backoff of an abandoned one
                 except TimeoutError:
                     log.debug("retrying plugin registration", failures=failures)
                 has_succeeded = await self._reconcile(entries)

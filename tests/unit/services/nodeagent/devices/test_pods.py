@@ -15,6 +15,7 @@ from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
 from pybernetes.linux.files import short_path
+from pybernetes.machinery.errors import Unavailable
 from pybernetes.rpc.csi.registration_pb2 import PluginInfo
 from pybernetes.rpc.dra import v1_pb2
 from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth
@@ -235,6 +236,27 @@ async def test_a_driver_does_not_wait_for_the_handler_of_another_type(bench: Ben
     async with dra_driver.running(bench.driver, bench.socket), asyncio.TaskGroup() as tasks:
         watching = tasks.create_task(plugins.run())
         await eventually(lambda: drivers.connected_names() == {NAME})
+        watching.cancel()
+
+
+async def test_a_change_of_the_plugin_directory_resets_the_backoff(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pybernetes.services.nodeagent.node.plugins.RETRY_MAX_S", 3600)
+    attempts = asyncio.Queue[None]()
+
+    class Failing(Drivers):
+        async def changed(self, plugins: Any) -> None:
+            attempts.put_nowait(None)
+            raise Unavailable("no API server")
+
+    async with asyncio.TaskGroup() as tasks, asyncio.timeout(60):
+        watching = tasks.create_task(Plugins(bench.config, {TYPE: Failing()}).run())
+        for number in range(20):
+            await attempts.get()
+            (bench.socket.parent / str(number)).touch()
+        for _ in range(2):  # the attempt for the last change, and a retry
+            await attempts.get()
         watching.cancel()
 
 
