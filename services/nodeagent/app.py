@@ -428,6 +428,7 @@ def _connect_heartbeat(
     own_node = informers.of(Node, field_selector=f"metadata.name={name}")
     heartbeat.watched_node = partial(own_node.get, "", name)
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
+    actions.volumes.staging.on_use_changed = heartbeat.poke
     heartbeat.on_node = refresh_tokens
     tokens.on_refreshed = heartbeat.poke  # `poke` asks for an immediate update of the Node's status
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}

@@ -118,6 +118,8 @@ class CsiMounter:
                 may_be_published=was_mounted or (earlier is not None and earlier.may_be_published),
             )
             records.write(record_path, record)
+            if earlier is None:
+                self.staging.on_use_changed()  # until the Node lists it, it could be detached
             if not volume.is_inline and Feature.STAGE_UNSTAGE_VOLUME in features:
                 publish_request.staging_target_path = await self._stage(
                     driver, volume, publish_request

@@ -12,7 +12,8 @@ Source: Kubernetes pkg/volume/csi/csi_attacher.go, pkg/kubelet/volumemanager/rec
 import asyncio
 import hashlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -50,6 +51,8 @@ class Staging:
         self._failures: Counter[VolumeKey] = Counter()
         """How many tries to unstage each volume have failed in a row."""
         self._queue: WorkQueue[VolumeKey] = WorkQueue(moved=client.progress.moved)
+        self.on_use_changed: Callable[[], None] = lambda: None
+        """Called when the Node's `volumesInUse` may have changed."""
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -88,8 +91,10 @@ class Staging:
 
         The caller then removes the pod's record, before it gives up the lock.
         """
-        if any(self._path_below(top, record.key).exists() for top in _TOPS):
-            records.write(records.path_of_released(self._data_dir, record.key), record)
+        released = records.path_of_released(self._data_dir, record.key)
+        may_be_staged = any(self._path_below(top, record.key).exists() for top in _TOPS)
+        if may_be_staged or released.exists():
+            records.write(released, record)
             self._queue.add(record.key)
 
     def retry_now(self, driver: str) -> None:
@@ -131,8 +136,9 @@ class Staging:
         path = self.path(driver, key.handle)
         if path.exists():
             await driver.unstage(key.handle, driver.sees(path, self._data_dir))
-            await in_thread(_remove, path)
+        await in_thread(_remove, path)
         records.path_of_released(self._data_dir, key).unlink(missing_ok=True)
+        self.on_use_changed()
 
     def _path_below(self, top: str, key: VolumeKey) -> Path:
         digest = hashlib.sha256(key.handle.encode()).hexdigest()
@@ -141,5 +147,6 @@ class Staging:
 
 def _remove(staging_path: Path) -> None:
     mounting.unmount_below(staging_path)
-    staging_path.rmdir()
-    staging_path.parent.rmdir()
+    for directory in (staging_path, staging_path.parent):
+        with suppress(FileNotFoundError):  # some drivers remove the staging path themselves
+            directory.rmdir()

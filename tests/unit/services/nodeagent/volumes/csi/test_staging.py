@@ -79,6 +79,29 @@ async def test_pods_share_one_stage_call(node: Node) -> None:
     assert [call for call in node.calls if "ublish" not in call] == ["Stage", "Unstage"]
 
 
+async def test_node_reports_a_volume_as_soon_as_its_use_starts_and_ends(node: Node) -> None:
+    reports = []
+    node.bench.volumes.staging.on_use_changed = lambda: reports.append(node.in_use())
+    await node.mount("a")
+    await node.remove("a")
+    await node.wait_until_unused()
+    assert reports == [IN_USE, []]
+
+
+async def test_driver_may_remove_the_staging_path_itself(node: Node) -> None:
+    unstage = node.bench.driver.NodeUnstageVolume
+
+    async def unstage_and_remove(request: Any, context: Any) -> Any:
+        response = await unstage(request, context)
+        await asyncio.to_thread(Path(request.staging_target_path).rmdir)
+        return response
+
+    node.bench.driver.NodeUnstageVolume = unstage_and_remove
+    await node.mount("a")
+    await node.remove("a")
+    await node.wait_until_unused()
+
+
 @pytest.mark.parametrize("code", [StatusCode.INVALID_ARGUMENT, StatusCode.DEADLINE_EXCEEDED])
 async def test_pod_goes_although_unstaging_fails_and_the_next_stages_again(
     node: Node, code: StatusCode
