@@ -43,6 +43,12 @@ def differ(one, other):
     return isinstance(one, bool) != isinstance(other, bool)
 
 
+def has_float(value):
+    if isinstance(value, dict):
+        return any(map(has_float, value.values()))
+    return any(map(has_float, value)) if isinstance(value, list) else isinstance(value, float)
+
+
 @pytest.mark.core
 @EXAMPLES
 @given(PAIRS)
@@ -67,7 +73,9 @@ def test_such_a_change_of_a_custom_resource_has_a_generation_and_conflicts(pair)
 
     new = {**copy.deepcopy(old), "spec": config["spec"]}
     preparer.decide_update(served, "default", "one", old, new, Options())
-    assert new["metadata"]["generation"] == 1 + differ(*pair)
+    # As in Kubernetes, sending 1.0 for a stored 1 raises the generation too.
+    adds_floats = has_float(pair[1]) and not has_float(pair[0])
+    assert new["metadata"]["generation"] == 1 + (differ(*pair) or adds_floats)
 
     try:
         preparer.ownership.apply(served, old, config, "second", "", force=False)

@@ -33,6 +33,7 @@ CLUSTER_ADMIN, TENANT, STREAMER = "everywhere", "tenant", "streamer"
 STREAMS = ("attach", "exec", "log", "portforward", "proxy")
 METHODS = {"get": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 METHODS |= {"list": "GET", "watch": "GET", "deletecollection": "DELETE"}
+ISSUED_TOKEN = "authentication.kubernetes.io/issued-credential-id"
 COLLECTION_VERBS = ("list", "watch", "deletecollection")
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 POLICY = {
@@ -141,6 +142,8 @@ class Harness:
         by_id: dict[str, list[Any]] = {}
         for event in logged():
             event["user"].pop("extra", None)
+            if ISSUED_TOKEN in event.get("annotations", ()):
+                event["annotations"][ISSUED_TOKEN] = "a new ID for each request"
             keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
             record = {key: event.get(key) for key in keys}
             record["path"] = event["requestURI"].partition("?")[0]
