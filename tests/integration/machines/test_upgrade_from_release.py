@@ -434,6 +434,7 @@ def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
     before = versions()
     assert "The package has changed" in machine.pybernetes("up")
     after = versions()  # a release may add built-in roles
+    del before["ClusterRole", None, "system:aggregated-metrics-reader"]  # it has been renamed
     assert {key: after.get(key) for key in before} == before
 
 

@@ -136,10 +136,13 @@ class CsiMounter:
             return target
         driver_has_applied_fs_group = Feature.VOLUME_MOUNT_GROUP in features
         if not driver_has_applied_fs_group and csi.applies_fs_group(volume, driver_object):
-            policy = fs_group_policy(pod)
-            await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
+            await self._apply_fs_group(pod, target)
         records.write(record_path, replace(published, is_complete=True))
         return target
+
+    async def _apply_fs_group(self, pod: Pod, target: Path) -> None:
+        policy = fs_group_policy(pod)
+        await in_thread(ownership.ensure, target, fs_group(pod), self._owners, policy=policy)
 
     async def expand(self, volume: Csi, pod_dir: Path, size: str) -> None:
         """Have the driver grow a volume that a pod has mounted. Raises ExpansionError."""
