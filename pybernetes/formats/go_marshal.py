@@ -13,6 +13,7 @@ import msgspec
 import orjson
 
 _FLOAT_END: Final = re.compile(rb"(?:\.0|e[-+]?\d+)(?:[,\]}]|\Z)")
+# Go writes a float with an exponent only outside this range.
 _EXPONENT_BELOW: Final = 1e-6
 _EXPONENT_FROM: Final = 1e21
 

@@ -5,7 +5,7 @@ data of DRA devices. Clients compare and hash these bytes.
 
 In a tree, such a value is an `Opaque`: the parsed object, with its text. It is never modified in
 place. `loads` and `dumps` carry the text between trees and encoded JSON. Any other way of copying
-a tree leaves a plain dict, which `assign_texts` then spells as Go does after parsing it.
+a tree leaves a plain dict, which `marshal_missing_texts` then spells as Go does.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/extension.go.
 """
@@ -49,17 +49,17 @@ class _ComparedByText(Opaque):
         return not self == other
 
 
-def is_in(type_: Type) -> bool:
+def occurs_in(type_: Type) -> bool:
     """Return whether a value of the type can contain opaque JSON."""
     is_built_in = type_.handling is None  # only custom resources have a `handling`
-    return is_built_in and bool(_fields_on_the_way(type_))
+    return is_built_in and bool(_fields_with_opaque_json(type_))
 
 
 def loads(type_: Type | None, text: bytes) -> Any:
     """Parse a JSON value of a type, keeping the texts of its opaque values."""
     tree = orjson.loads(text)
     if type_ is not None:
-        take_texts(type_, tree, text)
+        attach_texts(type_, tree, text)
     return tree
 
 
@@ -74,24 +74,24 @@ def text_of(value: Any) -> bytes:
     return value.text if isinstance(value, Opaque) else go_marshal.marshal(value)
 
 
-def take_texts(type_: Type, tree: Any, text: json_parts.Text) -> None:
+def attach_texts(type_: Type, tree: Any, text: json_parts.Text) -> None:
     """Give a tree's opaque values their texts, from the JSON that the tree was parsed from."""
-    if not isinstance(tree, dict) or not is_in(type_):
+    if not isinstance(tree, dict) or not occurs_in(type_):
         return
     members = json_parts.members(text)
-    for field, field_type in _fields_on_the_way(type_):
+    for field, field_type in _fields_with_opaque_json(type_):
         value = tree.get(field.json)
         if field_type.name == TYPE_NAME:
             if isinstance(value, dict):  # validation refuses any other value
                 tree[field.json] = Opaque(value, bytes(members[field.json]))
         elif isinstance(value, list):
             for item, item_text in zip(value, json_parts.items(members[field.json]), strict=True):
-                take_texts(field_type, item, item_text)
+                attach_texts(field_type, item, item_text)
         elif value is not None:
-            take_texts(field_type, value, members[field.json])
+            attach_texts(field_type, value, members[field.json])
 
 
-def assign_texts(type_: Type, tree: Json) -> None:
+def marshal_missing_texts(type_: Type, tree: Json) -> None:
     """Give Go's spelling to the opaque values that have no text."""
     _replace_all(type_, tree, lambda _, value: Opaque(value, text_of(value)))
 
@@ -118,9 +118,9 @@ def _replace_all(type_: Type, tree: Json, replacement: Callable[[_Path, Json], J
 
 def _places(type_: Type, tree: Any, path: _Path = ()) -> Iterator[tuple[_Path, Json, str]]:
     """Yield the path of each opaque object, with the object that holds it and its key there."""
-    if not isinstance(tree, dict) or not is_in(type_):
+    if not isinstance(tree, dict) or not occurs_in(type_):
         return
-    for field, field_type in _fields_on_the_way(type_):
+    for field, field_type in _fields_with_opaque_json(type_):
         key = field.json
         value = tree.get(key)
         if field_type.name == TYPE_NAME:
@@ -134,7 +134,7 @@ def _places(type_: Type, tree: Any, path: _Path = ()) -> Iterator[tuple[_Path, J
 
 
 @cache
-def _fields_on_the_way(type_: Type) -> tuple[tuple[Field, Type], ...]:
+def _fields_with_opaque_json(type_: Type) -> tuple[tuple[Field, Type], ...]:
     """Return the fields that are or contain opaque JSON, with their types."""
     if type_.json:  # a special JSON form, such as a quantity, has no members
         return ()
@@ -144,7 +144,7 @@ def _fields_on_the_way(type_: Type) -> tuple[tuple[Field, Type], ...]:
         # A field of the type itself is skipped, since it would recurse forever.
         if field.type is not None
         and field.type != type_
-        and (field.type.name == TYPE_NAME or is_in(field.type))
+        and (field.type.name == TYPE_NAME or occurs_in(field.type))
     )
 
 

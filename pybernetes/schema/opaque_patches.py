@@ -34,7 +34,7 @@ def load_merge_patch(body: bytes) -> Any:
 
 def copy_of_patched(type_: Type, patched: Any) -> Any:
     """Return a deep copy of a patch's result, in which every opaque value has its text."""
-    if not opaque.is_in(type_):
+    if not opaque.occurs_in(type_):
         return orjson.loads(orjson.dumps(patched))
     return opaque.loads(type_, go_marshal.compact(opaque.dumps(patched, sort_keys=True)))
 

@@ -284,9 +284,9 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
         match media_type:
             case "application/json":
                 value, text, repeated = _read_json(body, validation)
-                if opaque.is_in(type_):
+                if opaque.occurs_in(type_):
                     json_bodies.check_text_depth(body)
-                    opaque.take_texts(type_, value, body)
+                    opaque.attach_texts(type_, value, body)
             case "application/yaml":
                 value, text, repeated = _read_yaml(body, validation)
             case protobuf.MEDIA_TYPE:
@@ -296,7 +296,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
                 value = protobuf.decode(body, type_)
                 repeated = ()
                 text = json_bodies.check(value, len(body))
-                if opaque.is_in(type_):
+                if opaque.occurs_in(type_):
                     json_bodies.check_text_depth(opaque.dumps(value))
             case _:
                 raise unsupported_media_type(READABLE)

@@ -69,7 +69,7 @@ def rest_json(raw: bytes, served: ResourceType) -> bytes:
 
     Opaque values are stored as they were sent, and lose their white space here.
     """
-    if opaque.is_in(served.type):
+    if opaque.occurs_in(served.type):
         raw = go_marshal.compact(raw)
     # The watch verb marks a stored resource, whose empty lists may also have to become nulls.
     return nulls.in_json(served.type, raw, is_stored="watch" in served.verbs)

@@ -78,6 +78,7 @@ def check_text_depth(text: bytes) -> None:
     A text can be deeper than its value, which has only the last of two fields with the same name.
     """
     depth_max = _ENCODER_DEPTH_MAX - DEPTH_MARGIN
+    # Enough brackets around the text make the parser refuse what is deeper than that.
     padding = _PARSER_DEPTH_MAX - depth_max
     try:
         orjson.loads(b"[" * padding + text + b"]" * padding)

@@ -132,7 +132,7 @@ def encode_json(raw: bytes) -> bytes | None:
     tree = orjson.loads(raw)
     type_ = _type_of(str(tree.get("apiVersion", "")), str(tree.get("kind", "")))
     if type_ is not None:
-        opaque.take_texts(type_, tree, raw)
+        opaque.attach_texts(type_, tree, raw)
     return encode(tree)
 
 

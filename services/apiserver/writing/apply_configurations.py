@@ -91,7 +91,7 @@ def normalised_result(merged: Json, live: Json, config: Json, served: ResourceTy
     if isinstance(served, CustomResource):
         undo_pruning(decoded.tree, merged)
     # An apply that changes anything makes Kubernetes spell all opaque values anew.
-    if opaque.is_in(served.type) and without_managers(decoded.tree) == without_managers(live):
+    if opaque.occurs_in(served.type) and without_managers(decoded.tree) == without_managers(live):
         opaque.keep_stored_texts(served.type, decoded.tree, live)
     return decoded
 

@@ -77,7 +77,7 @@ class Patch:
         self._patch_type = request.type
         self._schema = schema
         self._changes, self._strict_errors = _parse_patch(request)
-        if self._changes and opaque.is_in(schema):
+        if self._changes and opaque.occurs_in(schema):
             self._keep_texts(request.body)
 
     def _keep_texts(self, body: bytes) -> None:
@@ -120,10 +120,10 @@ class Patch:
         keeps_managed_fields = (
             managed_fields and trees.at(merged, _MANAGED_FIELDS) is managed_fields
         )
-        copied = without_managers(merged) if keeps_managed_fields else merged
-        patched = _deep_copy(copied)  # this also checks the depth
-        if not is_strategic and opaque.is_in(self._schema):
-            patched = opaque_patches.copy_of_patched(self._schema, copied)
+        to_copy = without_managers(merged) if keeps_managed_fields else merged
+        patched = _deep_copy(to_copy)  # this also checks the depth
+        if not is_strategic and opaque.occurs_in(self._schema):
+            patched = opaque_patches.copy_of_patched(self._schema, to_copy)
         is_custom_resource = self._schema.handling is not None
         if is_custom_resource:
             _check_custom_version(patched, self._schema)

@@ -140,7 +140,7 @@ class Preparer:
         strategy.default(new)
         if managed_fields is None:
             managed_fields = self.ownership.after_create(served, new, options.manager)
-        opaque.assign_texts(served.type, new)
+        opaque.marshal_missing_texts(served.type, new)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
         set_managed_fields(new, managed_fields)
         context = Context(

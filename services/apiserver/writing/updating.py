@@ -162,7 +162,9 @@ class Update:
         """Decide to store an object, unless it is stored just so. Raises MissingInput."""
         is_coerced = not self._is_scale and self._change.managed_fields is None
         stored = versions.to_storage(new, self._served, is_coerced=is_coerced)
-        return Leave() if versions.is_stored_as(stored, stored_old, self._served) else Store(stored)
+        if versions.is_write_undone(stored, stored_old, self._served):
+            return Leave()
+        return Store(stored)
 
     def _decide_in_served_version(self, old: Json | None, new: Json) -> Decision:
         """Check the preconditions, validate and decide, all in the client's API version."""
@@ -201,13 +203,13 @@ class Update:
         Differs: without `compares_bytes`, the value keeps its stored text.
         """
         type_ = self._served.type
-        if old is None or not opaque.is_in(type_):
+        if old is None or not opaque.occurs_in(type_):
             return
         if self._options.compares_bytes:
             opaque.compare_by_text(type_, new)
         else:
             opaque.keep_stored_texts(type_, new, old)
-            opaque.assign_texts(type_, new)
+            opaque.marshal_missing_texts(type_, new)
 
     def _admission_view(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""

@@ -21,18 +21,14 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.backoff import doubled_s
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ..boundaries import contain_errors
 from ..core.pods.environment import NotMounted
 from ..core.volumes import expansion
 from ..core.volumes.expansion import Attempt, Cause, Expandable, ExpansionError
+from . import background
 
-# The backoff after a failed expansion, as in Kubernetes.
-RETRY_INITIAL_S: Final = 0.5
-RETRY_MAX_S: Final = 122.0
 POLL_S: Final = 1.0
 """How often a PVC is read while an expansion waits for it. A node may not watch PVCs."""
 
@@ -73,7 +69,7 @@ class _Volume:
         """Return how long to wait before the next try."""
         if not self.failures:
             return POLL_S
-        return doubled_s(self.failures - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
+        return background.backoff_s(self.failures)
 
 
 class Expander:
@@ -122,13 +118,8 @@ class Expander:
                         self._volumes.pop(name, None)
 
     async def run(self) -> None:
-        """Expand mounted volumes until cancelled, each in a task of its own."""
-        try:
-            async with TaskGroup() as tasks:
-                while True:
-                    tasks.create_task(self._work(await self._queue.get()))
-        finally:
-            self._queue.drop_timers()
+        """Expand mounted volumes until cancelled."""
+        await background.work_on(self._queue, self._work)
 
     async def _work(self, name: str) -> None:
         volume = self._volumes.get(name)

@@ -47,7 +47,7 @@ def restored(stored: Json, served: ResourceType) -> Json:
     return served.definition.restored(stored) if isinstance(served, CustomResource) else stored
 
 
-def is_stored_as(new: Json, stored: Json | None, served: ResourceType) -> bool:
+def is_write_undone(new: Json, stored: Json | None, served: ResourceType) -> bool:
     """Return whether `to_storage` has undone all that a write changed in a custom resource."""
     return isinstance(served, CustomResource) and equal(new, stored)
 

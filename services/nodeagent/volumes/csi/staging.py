@@ -22,14 +22,11 @@ from weakref import WeakValueDictionary
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.linux import mounting
-from pybernetes.primitives.backoff import doubled_s
 from pybernetes.rpc.csi import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ...boundaries import contain_errors
-from .. import files
-from ..expander import RETRY_INITIAL_S, RETRY_MAX_S
+from .. import background, files
 from . import records
 from .driver import Driver, FinalError
 from .records import Record, VolumeKey
@@ -104,16 +101,11 @@ class Staging:
                 self._queue.add(key)
 
     async def run(self) -> None:
-        """Unstage released volumes until cancelled, each in a task of its own."""
+        """Unstage released volumes until cancelled."""
         with contain_errors("listing of the released CSI volumes"):
             for record in await in_thread(records.of_released, self._data_dir):
                 self._queue.add(record.key)
-        try:
-            async with TaskGroup() as tasks:
-                while True:
-                    tasks.create_task(self._work(await self._queue.get()))
-        finally:
-            self._queue.drop_timers()
+        await background.work_on(self._queue, self._work)
 
     async def _work(self, key: VolumeKey) -> None:
         self._failures[key] += 1  # until it has succeeded, so that every error backs off
@@ -122,8 +114,7 @@ class Staging:
                 await self._unstage_if_unused(key)
             del self._failures[key]
         if failures := self._failures[key]:
-            delay_s = doubled_s(failures - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
-            self._queue.recheck_after(key, delay_s)
+            self._queue.recheck_after(key, background.backoff_s(failures))
         self._queue.done(key)
 
     async def _unstage_if_unused(self, key: VolumeKey) -> None:

@@ -23,7 +23,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.rules import volumes
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.volumes.expansion import NOT_REQUIRED
-from pybernetes.services.nodeagent.volumes import expander
+from pybernetes.services.nodeagent.volumes import background, expander
 from pybernetes.testing import csi_driver
 from pybernetes.testing.csi_driver import Feature, FolderDriver
 from tests.support.csi_bench import CLAIM, NAME, Bench, pod, running_bench
@@ -64,7 +64,7 @@ class RefusingDriver(FolderDriver):
 @pytest.fixture
 async def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
     monkeypatch.setattr(expander, "POLL_S", 0.01)
-    monkeypatch.setattr(expander, "RETRY_INITIAL_S", 0.01)
+    monkeypatch.setattr(background, "RETRY_INITIAL_S", 0.01)
     async with running_bench(tmp_path) as bench:
         spec = {"attachRequired": False, "requiresRepublish": True}
         bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
@@ -204,7 +204,7 @@ async def test_other_error_is_retried_until_the_user_lowers_the_request(bench, d
 
 
 async def test_sync_of_a_pod_does_not_shorten_the_backoff(bench, driver, monkeypatch):
-    monkeypatch.setattr(expander, "RETRY_INITIAL_S", 100)
+    monkeypatch.setattr(background, "RETRY_INITIAL_S", 100)
     driver.error = StatusCode.INTERNAL
     references = store(bench, PENDING)
     await refresh(bench, references)
