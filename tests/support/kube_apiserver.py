@@ -1,5 +1,6 @@
 """Runs kube-apiserver on etcd, as the reference for the Pybernetes API server."""
 
+import shutil
 import subprocess
 
 from pybernetes.cluster.pki import issuer
@@ -11,6 +12,11 @@ from tests.support.waiting import until
 def program() -> str | None:
     """Return the path of kube-apiserver, or None if it is not installed."""
     return kube_program("kube-apiserver")
+
+
+def recent_program() -> str | None:
+    """Like `program`, but prefer the PATH: $KUBE_APISERVER may be the oldest emulated version."""
+    return shutil.which("kube-apiserver") or program()
 
 
 def controller_manager() -> str | None:

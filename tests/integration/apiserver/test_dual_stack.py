@@ -15,7 +15,7 @@ import orjson
 import pytest
 
 from tests.support.envtest import Environment, exchange
-from tests.support.requirements import kube_program
+from tests.support.kube_apiserver import recent_program
 
 SERVICES = "/api/v1/namespaces/default/services"
 NETWORKING = "/apis/networking.k8s.io/v1"
@@ -131,8 +131,7 @@ def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -
 def test_random_writes_have_the_results_of_kube_apiserver(
     ours: Environment, tmp_path: Path, ranges: str
 ) -> None:
-    # $KUBE_APISERVER may be the oldest emulated version, whose messages differ
-    peer = shutil.which("kube-apiserver") or kube_program("kube-apiserver")
+    peer = recent_program()  # older versions have other messages
     programs = Path(shutil.which("etcd") or ""), Path(peer)
     address = "2001:db8::1" if ranges.startswith(IPV6) else "192.0.2.1"  # only published
     with Environment(*programs, tmp_path / "theirs") as theirs:

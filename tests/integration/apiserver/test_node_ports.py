@@ -2,7 +2,6 @@
 
 import itertools
 import random
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ import pytest
 from pybernetes.rpc.etcd import rpc_pb2 as etcd
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
-from tests.support.kube_apiserver import Reference
+from tests.support.kube_apiserver import Reference, recent_program
 from tests.support.waiting import until
 
 DEFAULT = "/api/v1/namespaces/default"
@@ -211,7 +210,7 @@ def test_random_writes_have_the_results_of_kube_apiserver(
 ) -> None:
     (tmp_path / "theirs").mkdir()
     theirs = Reference(tmp_path / "theirs", "etcd")
-    theirs.path = shutil.which("kube-apiserver")  # $KUBE_APISERVER may have older messages
+    theirs.path = recent_program()  # older versions have other messages
     with theirs.running():
         for seed in range(HISTORIES):
             assert list(history(server, seed)) == list(history(theirs, seed)), seed

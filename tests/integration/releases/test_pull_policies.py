@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.support.kube_apiserver import Reference
+from tests.support.kube_apiserver import Reference, recent_program
 
 HEX = "0123456789abcdef"
 NAMES_PER_REQUEST = 200
@@ -68,7 +68,9 @@ def ephemeral_policies(session, images):
 
 @pytest.mark.needs("kube-apiserver", "etcd")
 def test_generated_image_names_get_the_policy_of_kube_apiserver(start, tmp_path):
-    real = start("--feature-gates=ImageVolume=true", server=Reference(tmp_path, "etcd"))
+    reference = Reference(tmp_path, "etcd")
+    reference.path = recent_program()  # 1.31 also counts the host towards a name's 255 characters
+    real = start("--feature-gates=ImageVolume=true", server=reference)
     ours = start()
     rng = random.Random(1)
     for _ in range(25):
