@@ -147,8 +147,16 @@ class PodFiles:
             return None
         return cast("SandboxRecord", content)
 
-    def _created_at(self) -> datetime:
-        return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
+    def _observe_sandbox(self) -> Sandbox | None:
+        """Return the observed sandbox; None unless it is intact."""
+        record = self.sandbox()
+        if record is None:
+            return None
+        try:
+            saved_at = (self.path / "sandbox.json").stat().st_mtime
+        except FileNotFoundError:  # another thread has just begun to remove the sandbox
+            return None
+        return Sandbox(record["ip"], datetime.fromtimestamp(saved_at, UTC))
 
     def pause_pids(self) -> tuple[int, ...]:
         """Return (the shim's PID, the pause process's PID); empty if no pause process runs."""
@@ -222,14 +230,14 @@ class PodFiles:
 
     def observe(self) -> Observed:
         """Return the pod's observed state."""
-        sandbox = self.sandbox()
+        sandbox = self._observe_sandbox()
         runs: dict[str, list[ContainerRun]] = {}
         for run in self.all_runs():
             observed = _observe_run(run)
             if observed is not None:
                 runs.setdefault(observed.name, []).append(observed)
         return Observed(
-            sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
+            sandbox=sandbox,
             runs={name: tuple(container_runs) for name, container_runs in runs.items()},
         )
 

@@ -1,7 +1,9 @@
 """Recovering the process runtime's pod state after a reboot or power failure."""
 
+import itertools
 import json
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -44,6 +46,28 @@ def test_a_run_whose_files_a_power_failure_has_emptied_has_still_run(tmp_path: P
     observed = PodFiles(tmp_path).observe()
     (lost,) = observed.runs["main"]
     assert (observed.sandbox, lost.exit_code, lost.reason) == (None, 137, "ContainerStatusUnknown")
+
+
+def test_a_sandbox_may_be_removed_at_any_moment_of_an_observation(tmp_path: Path) -> None:
+    files = PodFiles(tmp_path)
+
+    def observed_ip(calls_before_removal: int) -> str | None:
+        calls = itertools.count()
+
+        def at_each_call(*_) -> None:
+            if next(calls) == calls_before_removal:
+                files.forget_sandbox()
+
+        files.save_sandbox({"ip": "10.0.1.2"})
+        previous = sys.gettrace()
+        sys.settrace(at_each_call)
+        try:
+            sandbox = files.observe().sandbox
+        finally:
+            sys.settrace(previous)
+        return sandbox and sandbox.ip
+
+    assert {observed_ip(number) for number in range(300)} == {None, "10.0.1.2"}
 
 
 def test_sandbox_with_unmounted_namespaces_counts_as_missing(tmp_path: Path) -> None:
