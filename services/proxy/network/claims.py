@@ -1,12 +1,12 @@
 """Claims the proxy's address ranges, so that its routes and rules are found without any file."""
 
 from pybernetes.linux import network_claims
+from pybernetes.linux.fib_rules import list_rules
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.network_claims import Claim, Purpose
 from pybernetes.logs import get_logger
 
 from ..config import Config, cluster_networks, has_host_bridge
-from .port_rules import list_rules
 
 log = get_logger("claims")
 

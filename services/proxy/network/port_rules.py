@@ -10,18 +10,27 @@ kube-proxy's rules do:
     ip route add local default dev lo src FIRST_SERVICE_IP table TABLE
 
 TABLE is the cluster's Service network as a number, which also identifies the rules after a crash.
-Source: linux/fib_rules.h.
 """
 
 import errno
 import socket
 import struct
-from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Final
 
 from pybernetes.linux import netlink
+from pybernetes.linux.fib_rules import (
+    FRA_DPORT_RANGE,
+    FRA_DST,
+    FRA_IP_PROTO,
+    FRA_PRIORITY,
+    FRA_TABLE,
+    RTM_DELRULE,
+    RTM_NEWRULE,
+    list_rules,
+    rule_header,
+)
 from pybernetes.linux.netlink import (
     RTA_TABLE,
     RTMSG,
@@ -40,34 +49,9 @@ RULES_MAX: Final = 1_024
 PRIORITY: Final = 100
 """The rule priority: after the local routing table, and before the rules of VPNs."""
 
-RTM_NEWRULE = 32
-RTM_DELRULE = 33
-RTM_GETRULE = 34
-FRA_DST = 1
-FRA_PRIORITY = 6
-FRA_TABLE = 15
-FRA_IP_PROTO = 22
-FRA_DPORT_RANGE = 24
-FR_ACT_TO_TBL = 1
 RTA_PREFSRC = 7
 PORT_RANGE: Final = struct.Struct("=HH")
 IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
-
-
-def list_rules(kernel: Netlink) -> list[Mapping[int, bytes]]:
-    """Return the attributes of all rules. Raises OSError."""
-    try:
-        return [attributes_in(message[RTMSG.size :]) for message in kernel.dump(RTM_GETRULE)]
-    except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
-            raise
-        return []  # a kernel without policy routing
-
-
-def rule_header(destination_bits: int, table: int = 0) -> bytes:
-    """Return the header of a rule that sends a destination prefix to a routing table."""
-    # A rule's header has the layout of a route's, with the action in place of the route's type.
-    return RouteHeader(prefix_bits=destination_bits, table=table, route_type=FR_ACT_TO_TBL).pack()
 
 
 class PortRules:

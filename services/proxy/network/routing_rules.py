@@ -5,7 +5,7 @@ table and may cover the pod network. While the host has any such foreign rule, t
 a rule ahead of it: `ip rule add to POD_CIDR lookup main`.
 
 `PortRules` are the proxy's other rules, which match destination ports. They are restored here if
-another program deletes them. The RTMGRP_* and FRA_* constants are those of Linux's netlink headers.
+another program deletes them. The RTMGRP_* constants are those of Linux's netlink headers.
 """
 
 import asyncio
@@ -16,17 +16,17 @@ from contextlib import contextmanager, suppress
 from ipaddress import IPv4Network
 from typing import Final
 
-from pybernetes.linux import netlink
+from pybernetes.linux import fib_rules, netlink
+from pybernetes.linux.fib_rules import FRA_DST, FRA_PRIORITY, FRA_PROTOCOL
 from pybernetes.linux.netlink import Netlink, attribute, number_attribute, number_in
 from pybernetes.logs import get_logger
 
 from . import port_rules
-from .port_rules import FRA_DST, FRA_PRIORITY, PortRules
+from .port_rules import PortRules
 
 RTMGRP_IPV4_IFADDR = 0x10
 RTMGRP_IPV4_ROUTE = 0x40
 RTMGRP_IPV4_RULE = 0x80
-FRA_PROTOCOL: Final = 21
 PRIORITY_MAIN: Final = 32_766
 PAUSE_S: Final = 0.1
 """The pause between syncs, to batch changes."""
@@ -77,13 +77,13 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
     with Netlink() as kernel:
         our_priorities = set()
         foreign_priorities = set()
-        for rule in port_rules.list_rules(kernel):
+        for rule in fib_rules.list_rules(kernel):
             priority = number_in(rule, FRA_PRIORITY)
             # Pybernetes tags its rules with a protocol number of its own.
             if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:
                 if rule.get(FRA_DST) == pods.network_address.packed:
                     our_priorities.add(priority)
-            elif 0 < priority < PRIORITY_MAIN and port_rules.FRA_DPORT_RANGE not in rule:
+            elif 0 < priority < PRIORITY_MAIN and fib_rules.FRA_DPORT_RANGE not in rule:
                 # Another program's rule precedes the main table, and is not limited to some ports.
                 foreign_priorities.add(priority)
         desired = set()
@@ -96,16 +96,16 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
         for priority in desired - our_priorities:
             with suppress(FileExistsError):  # the previous proxy has already added the rule
                 kernel.change(
-                    port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _encode_rule(pods, priority)
+                    fib_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _encode_rule(pods, priority)
                 )
         for priority in our_priorities - desired:
             with suppress(FileNotFoundError):
-                kernel.change(port_rules.RTM_DELRULE, 0, _encode_rule(pods, priority))
+                kernel.change(fib_rules.RTM_DELRULE, 0, _encode_rule(pods, priority))
 
 
 def _encode_rule(pods: IPv4Network, priority: int) -> bytes:
     return (
-        port_rules.rule_header(pods.prefixlen, netlink.RT_TABLE_MAIN)
+        fib_rules.rule_header(pods.prefixlen, netlink.RT_TABLE_MAIN)
         + attribute(FRA_DST, pods.network_address.packed)
         + attribute(FRA_PROTOCOL, bytes([netlink.RTPROT_OURS]))
         + number_attribute(FRA_PRIORITY, priority)

@@ -3,7 +3,7 @@
 A machine's MAC address follows from its IP address. So the forwarding and neighbor entries are
 static, and nothing is learned, flooded or stored.
 
-Source: linux/if_link.h, linux/neighbour.h.
+Source: linux/if_link.h.
 """
 
 import socket
@@ -13,8 +13,8 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final
 
-from pybernetes.linux import netlink
-from pybernetes.linux.netlink import Netlink, attribute, attributes_in
+from pybernetes.linux import neighbors
+from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import VXLAN_OVERHEAD_BYTES, underlay_of
 
 from ..core import firewall
@@ -24,15 +24,6 @@ IFLA_VXLAN_ID = 1
 IFLA_VXLAN_LOCAL = 4
 IFLA_VXLAN_LEARNING = 7
 IFLA_VXLAN_PORT = 15
-RTM_NEWNEIGH = 28
-RTM_DELNEIGH = 29
-RTM_GETNEIGH = 30
-NDA_DST = 1
-NDA_LLADDR = 2
-NUD_PERMANENT = 0x80
-NTF_SELF = 2
-NDMSG: Final = struct.Struct("=BxxxiHBB")
-"""The ndmsg header: family, index, state, flags, type."""
 FAMILIES: Final = (socket.AF_BRIDGE, socket.AF_INET)
 """The address families of the forwarding database (FDB) and the neighbor table."""
 MAC_PREFIX: Final = b"\x0a\x59"
@@ -77,31 +68,13 @@ def ensure_device(
 
 def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> None:
     """Sync the device's forwarding and neighbor entries with `peers`. Blocks. Raises OSError."""
-    desired = {(peer.packed, _mac(peer)) for peer in peers}
+    desired = {neighbors.Entry(peer.packed, _mac(peer)) for peer in peers}
     for family in FAMILIES:
-        current = _list_entries(links, family, index)
+        current = neighbors.entries(links, family, index)
         for entry in current - desired:
-            links.change(RTM_DELNEIGH, 0, _encode_entry(family, index, *entry))
+            neighbors.remove(links, family, index, entry)
         for entry in desired - current:
-            flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
-            links.change(RTM_NEWNEIGH, flags, _encode_entry(family, index, *entry))
-
-
-def _list_entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
-    """Return the IP and MAC address of each permanent entry of the device in one table."""
-    entries = set()
-    for message in links.dump(RTM_GETNEIGH, family):
-        _, link_index, state, _, _ = NDMSG.unpack_from(message)
-        if link_index == index and state & NUD_PERMANENT:
-            attributes = attributes_in(message[NDMSG.size :])
-            entries.add((attributes[NDA_DST], attributes[NDA_LLADDR]))
-    return entries
-
-
-def _encode_entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:
-    flags = NTF_SELF if family == socket.AF_BRIDGE else 0
-    head = NDMSG.pack(family, index, NUD_PERMANENT, flags, 0)
-    return head + attribute(NDA_DST, address) + attribute(NDA_LLADDR, mac)
+            neighbors.add(links, family, index, entry)
 
 
 def _mac(machine_ip: IPv4Address) -> bytes:
