@@ -1,13 +1,15 @@
-"""Lists the links of a network namespace, and sets their aliases. Source: linux/if_link.h."""
+"""Lists the links of a network namespace, and changes their settings. Source: linux/if_link.h."""
 
 import os
 import socket
 from typing import Final, NamedTuple
 
 from . import netlink
-from .netlink import IFINFOMSG, Netlink
+from .netlink import IFINFOMSG, Netlink, attribute
 
 IFLA_IFALIAS: Final = 20
+IFLA_INFO_SLAVE_DATA: Final = 5
+IFLA_BRPORT_MODE: Final = 4
 
 
 class Link(NamedTuple):
@@ -36,10 +38,19 @@ def all_links(kernel: Netlink) -> list[Link]:
 
 def set_alias(name: str, alias: str) -> None:
     """Give a link an alias of at most 255 bytes. Raises OSError."""
-    header = IFINFOMSG.pack(socket.AF_UNSPEC, 0, socket.if_nametoindex(name), 0, 0)
     with Netlink() as kernel:
-        body = header + netlink.attribute(IFLA_IFALIAS, os.fsencode(alias))
-        kernel.change(netlink.RTM_NEWLINK, 0, body)
+        _change(kernel, socket.if_nametoindex(name), attribute(IFLA_IFALIAS, os.fsencode(alias)))
+
+
+def enable_hairpin(kernel: Netlink, index: int) -> None:
+    """Let a bridge send a frame back through the port on which it arrived. Raises OSError."""
+    port_settings = attribute(IFLA_INFO_SLAVE_DATA, attribute(IFLA_BRPORT_MODE, b"\1"))
+    _change(kernel, index, attribute(netlink.IFLA_LINKINFO, port_settings))
+
+
+def _change(kernel: Netlink, index: int, attributes: bytes) -> None:
+    header = IFINFOMSG.pack(socket.AF_UNSPEC, 0, index, 0, 0)
+    kernel.change(netlink.RTM_NEWLINK, 0, header + attributes)
 
 
 def _decode(value: bytes) -> str:

@@ -232,8 +232,8 @@ class Netlink:
     ) -> None:
         """Create a veth pair from a bridge into the network namespace with this descriptor.
 
-        `name` is the interface on the bridge, `peer` the one inside; neither is up yet. Raises
-        FileExistsError.
+        `name` is the interface on the bridge, or on none for 0, and `peer` the one inside. Neither
+        is up yet. Raises FileExistsError.
         """
         inside = _link_header() + _text_attribute(IFLA_IFNAME, peer)
         inside += attribute(IFLA_ADDRESS, hardware_address)

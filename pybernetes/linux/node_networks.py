@@ -1,14 +1,15 @@
 """The network namespaces of a strict cluster's nodes, as the node agents and the proxy share them.
 
-Such a *node network* is a port of the pod bridge, and has the node's InternalIP. The host has only
-the *gateway* address on that bridge. An agent creates its node's network. It and the proxy stay in
-the host's namespace, and only open sockets inside.
+Such a *node network* is a port of the pod bridge, has the node's InternalIP, and routes the node's
+pods. The host has only the *gateway* address on that bridge. An agent creates its node's network.
+It and the proxy stay in the host's namespace, and only open sockets inside.
 
 The cluster's directory has two files for each node. `IP.netns` is the mounted namespace. `IP.id` is
 written once the network is complete, and its content tells that network from its predecessors.
 """
 
 import errno
+import os
 import socket
 from contextlib import ExitStack
 from ipaddress import IPv4Address, IPv4Network
@@ -27,6 +28,12 @@ ID_SUFFIX: Final = ".id"
 NAMESPACE_SUFFIX: Final = ".netns"
 GONE_ERRNOS: Final = frozenset({errno.ENOENT, errno.EINVAL})
 """The errors for a namespace that is no longer mounted."""
+IPV4_SYSCTLS: Final = Path("/proc/sys/net/ipv4")
+
+
+def may_set_sysctls() -> bool:
+    """Return whether root can configure a node network. Containers may make sysctls read-only."""
+    return os.access(IPV4_SYSCTLS / "ip_early_demux", os.W_OK)
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,11 +113,18 @@ def prepare(
 
 def _choose_node_networks(spec: ClusterSpec) -> ClusterSpec:
     """Decide whether the nodes get their own networks, and save that if it is a change."""
-    has_node_networks = node_networks.are_possible(spec) and _runtime_of(spec) == "process"
+    has_node_networks = node_networks.are_possible(spec) and _host_allows_node_networks(spec)
     if has_node_networks != spec.has_node_networks:
         spec = replace(spec, has_node_networks=has_node_networks)
         save(spec)
     return spec
+
+
+def _host_allows_node_networks(spec: ClusterSpec) -> bool:
+    from pybernetes.linux.node_networks import may_set_sysctls  # works only on Linux
+
+    # A rootless cluster that cannot set sysctls gets no pod network at all.
+    return _runtime_of(spec) == "process" and (not spec.privileged or may_set_sysctls())
 
 
 def _runtime_of(spec: ClusterSpec) -> str:

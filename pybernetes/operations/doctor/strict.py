@@ -14,6 +14,7 @@ from pybernetes.machinery.host_restrictions import (
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
     RESTART,
+    UNPRIVILEGED_CONTAINER,
     USE_FULL,
     USE_ROOT,
     Restriction,
@@ -72,12 +73,16 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
 
 def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     """Return why the nodes of a cluster with a pod network have no networks of their own."""
+    from pybernetes.linux.node_networks import may_set_sysctls
+
     if spec.machine or spec.api_address != LOOPBACK:
         cause = "other machines can join this cluster"
         return Restriction(cause, "pybernetes up --strict --name other")
     if spec.privileged and spec.runtime != "process":
         cause = "only the process runtime gives each node a network"
         return Restriction(cause, "pybernetes up --strict --runtime process --name other")
+    if spec.privileged and not may_set_sysctls():
+        return UNPRIVILEGED_CONTAINER._replace(cause="/proc/sys/net is read-only")
     return Restriction("an earlier version has started this cluster", RESTART)
 
 

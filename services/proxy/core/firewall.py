@@ -171,17 +171,27 @@ def nat(
     return [
         *nft.empty_table(table),
         *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, rules),
-        *invalid_packets_chain(table, from_pods),
+        *_invalid_packets_chain(table, from_pods),
         *relay_chain(table),
     ]
 
 
-def invalid_packets_chain(table: str, match: bytes = b"") -> list[nft.Message]:
+def _invalid_packets_chain(table: str, match: bytes) -> list[nft.Message]:
     """Return the chain that, like kube-proxy, forwards nothing that conntrack finds invalid.
 
     NAT skips such a packet, which would then reset the client's connection.
     """
     rule = match + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
+    return nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [rule])
+
+
+def conntrack_chain(table: str) -> list[nft.Message]:
+    """Return a chain without a verdict. A namespace tracks connections once a rule asks for them.
+
+    It must not drop invalid packets. A reset between two pods of a node passes that node twice, and
+    is invalid the second time.
+    """
+    rule = nft.conntrack_state(nft.CT_INVALID)
     return nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [rule])
 
 

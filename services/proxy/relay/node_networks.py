@@ -153,8 +153,7 @@ class NodeSockets:
     def _track_connections(self, node_ip: str, nftables: Nftables) -> None:
         """Set up conntrack as kube-proxy does, where the kernel allows it. Raises OSError."""
         try:
-            # A namespace tracks connections only if it has a rule that asks for their state.
-            nftables.commit(firewall.invalid_packets_chain(TABLE))
+            nftables.commit(firewall.conntrack_chain(TABLE))
             self.networks.extend_close_wait(node_ip)
         except OSError as error:
             if error.errno in EXHAUSTION_ERRNOS:

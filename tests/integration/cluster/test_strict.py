@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from tests.support.local_cluster import PYBERNETES, run
+
 from .test_doctor import as_user, checks, home  # noqa: F401
 
 pytestmark = pytest.mark.timeout(300)
@@ -85,3 +87,16 @@ def test_up_and_doctor_say_so_while_the_proxy_has_no_raw_sockets(lab):
     assert checks(doctor)["connect"]["status"] == "warning"
     machine.pybernetes("down")
     assert "raw sockets" not in machine.run(*up)
+
+
+@pytest.mark.needs("root", "ip")
+def test_nodes_keep_the_hosts_network_where_sysctls_are_read_only(tmp_path):
+    script = """
+        ip link set lo up
+        mount --bind -o ro /proc/sys /proc/sys
+        trap '"$0" down --purge "$1"' EXIT
+        "$0" up --strict --runtime process "$1"
+    """
+    command = ("unshare", "--net", "--mount", "sh", "-ec", script)
+    output = run(*command, PYBERNETES, f"--data-dir={tmp_path / 'data'}")
+    assert any("ports, because /proc/sys/net is read-only" in line for line in limits(output))

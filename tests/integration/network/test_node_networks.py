@@ -25,26 +25,35 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 
-HALF_CLOSE = f"""
-import select, socket, sys
-sock = socket.create_connection((sys.argv[1], {PORT}))
+HALF_CLOSE = """
+import os, select, socket, sys
+sock = socket.create_connection((sys.argv[1], int(sys.argv[2])))
 sock.send(b"GET /")
 poll = select.poll()
 poll.register(sock, select.POLLRDHUP)
 poll.poll()
-ports = f"sport={{sock.getsockname()[1]}} dport={PORT} "
-entry = " FIN_WAIT "
-while " FIN_WAIT " in entry:  # until this end's delayed ACK has left
-    (entry,) = [line for line in open("/proc/net/nf_conntrack") if ports in line]
-print(entry)
+print(sock.getsockname()[1], flush=True)
+if os.fork() == 0:
+    os.closerange(0, 3)
+    select.select([], [], [], 120)
 """
-"""Prints the conntrack entry of a connection that only the server has closed."""
+"""Leaves a connection that only the server has closed, and prints its local port."""
+PRINT_CONNTRACK = "print(open('/proc/net/nf_conntrack').read())"
 FETCH = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=20).read().decode())"
 
 
 def request(connection: socket.socket) -> bytes:
     connection.sendall(b"GET /")
     return connection.recv(1)
+
+
+def network_policy(**spec: object) -> dict[str, object]:
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": "deny"},
+        "spec": spec,
+    }
 
 
 def host_state() -> list[str]:
@@ -162,15 +171,9 @@ def test_the_host_and_pods_reach_each_other(lab: Lab):
 def test_network_policies_stop_pods_but_no_node(lab: Lab):
     if not is_bridge_filtered():
         pytest.skip("needs br_netfilter")
-    policy = {
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "NetworkPolicy",
-        "metadata": {"name": "deny"},
-        "spec": {"podSelector": {"matchLabels": {"app": "web-2"}}},
-    }
     node_port = lab.node_port("web")
     addresses = (f"{lab.ip('web-2')}:{PORT}", f"web:{PORT}", f"{lab.spec.node_ip(2)}:{node_port}")
-    lab.pyb.apply(policy)
+    lab.pyb.apply(network_policy(podSelector={"matchLabels": {"app": "web-2"}}))
     try:
         lab.pyb.settle()
         assert lab.ask("web-1", *(f"syn:{each}" for each in addresses)) == ["TimeoutError"] * 3
@@ -183,13 +186,43 @@ def test_network_policies_stop_pods_but_no_node(lab: Lab):
         lab.pyb.settle()
 
 
-def test_a_node_tracks_its_connections_as_with_kube_proxy(lab: Lab):
+def test_network_policies_also_act_within_a_node(lab: Lab):
+    if not is_bridge_filtered():
+        pytest.skip("needs br_netfilter")
+    lab.pyb.apply(pod("near", "node-2"))
+    lab.pyb.wait("pod", "near", "Ready", timeout_s=WAIT_S)
+    node_ip = lab.spec.node_ip(2)
+    addresses = [f"{lab.ip('web-2')}:{PORT}", f"web:{PORT}", f"{node_ip}:{lab.node_port('web')}"]
+    addresses.append(f"{node_ip}:{PORT}")
+    assert lab.servers("near", *(f"tcp:{each}" for each in addresses)) == [*["web-2"] * 3, "node-2"]
+    only_dns = [{"ports": [{"port": 53, "protocol": "UDP"}]}]
+    selector = {"matchLabels": {"app": "near"}}
+    lab.pyb.apply(network_policy(podSelector=selector, policyTypes=["Egress"], egress=only_dns))
+    try:
+        lab.pyb.settle()
+        assert lab.ask("near", *(f"syn:{each}" for each in addresses)) == ["TimeoutError"] * 4
+    finally:
+        lab.pyb.delete("networkpolicy", "deny")
+        lab.pyb.delete("pod", "near")
+        lab.pyb.settle()
+
+
+@pytest.mark.parametrize("client", ["host-1", "web-1"])
+def test_a_node_tracks_its_pods_connections_as_with_kube_proxy(lab: Lab, client: str):
     if not Path("/proc/net/nf_conntrack").exists():
         pytest.skip("needs a kernel that lists connections in /proc")
-    entry = lab.pyb.exec("host-1", "python3", "-IS", "-c", HALF_CLOSE, lab.spec.node_ip(2))
-    _, _, _, _, timeout_s, state, *_ = entry.split()
-    assert state == "CLOSE_WAIT"
-    assert 3600 - WAIT_S < int(timeout_s) <= 3600
+    server = (lab.spec.node_ip(2), str(lab.host_port))
+    local_port = lab.pyb.exec(client, "python3", "-IS", "-c", HALF_CLOSE, *server).strip()
+    ports = f"sport={local_port} dport={lab.host_port} "
+
+    def entry() -> tuple[str, int]:
+        table = lab.pyb.exec("host-1", "python3", "-IS", "-c", PRINT_CONNTRACK)
+        (line,) = [line for line in table.splitlines() if ports in line]
+        _, _, _, _, timeout_s, state, *_ = line.split()
+        return state, int(timeout_s)
+
+    until(lambda: entry()[0], "CLOSE_WAIT")  # once the client's delayed ACK has left
+    assert 3600 - WAIT_S < entry()[1] <= 3600
 
 
 def test_the_pod_network_remembers_half_closed_connections_for_an_hour(lab: Lab):
@@ -302,6 +335,14 @@ def test_a_new_holder_gets_new_node_networks(lab: Lab):
     before = lab.namespaces()
     run_dir.end([run_dir.pid_of(lab.spec.run, "network")], grace_s=0)
     until(lambda: len(lab.namespaces().items() - before.items()), len(NODES))
+    lab.wait_connected()
+
+
+def test_pods_get_new_sandboxes_when_their_nodes_network_is_replaced(lab: Lab):
+    before = lab.namespaces()
+    (lab.spec.node_networks / f"{lab.spec.node_ip(2)}.id").unlink()
+    run_dir.end([run_dir.pid_of(lab.spec.run, "node-2")], grace_s=0)
+    until(lambda: len(lab.namespaces().items() - before.items()), 1)
     lab.wait_connected()
 
 

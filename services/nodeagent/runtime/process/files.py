@@ -70,6 +70,8 @@ class SandboxRecord(TypedDict, total=False):
 
     netns: str | None
     """The path of the network namespace; None if the pod uses the host's."""
+    node_network_id: str
+    """The ID of the node's own network, which `netns` is or is attached to."""
     ipcns: str
     userns: str
     first_user: int

@@ -1,7 +1,8 @@
 """Pod networking: one bridge per cluster, and a veth pair into each pod's network namespace.
 
 The process runtime creates the namespaces here. Docker and CRI runtimes create their own, which
-`join_namespace` connects.
+`join_namespace` connects. If a node has a network namespace of its own, that is attached to the
+bridge like a pod's, and the node's pods are attached to it (`node_routing.py`).
 
 A *rootless* cluster runs without root, in user and network namespaces of its own. Its nodes have
 addresses in 127/8, which Linux normally allows only on `lo`.
@@ -22,13 +23,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pybernetes.linux import mounting, namespaces
-from pybernetes.linux.links import all_links
+from pybernetes.linux.links import all_links, enable_hairpin
 from pybernetes.linux.netlink import RT_SCOPE_HOST, Netlink
+from pybernetes.linux.node_networks import GONE_ERRNOS
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 from pybernetes.uninterrupted import in_own_thread
 
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
+from . import node_routing
 
 INTERFACE_PREFIX = "pyb"
 # Both prefixes are locally administered.
@@ -45,20 +48,22 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 
 
 class Attachment(NamedTuple):
-    """How one pod is attached to the bridge."""
+    """How one pod, or a node's own network, is attached to the bridge."""
 
     namespace_path: Path
     pod_address: IPv4Interface
     gateway: IPv4Address
     bridge: str
     interface: str
-    """The end of the veth pair that is on the bridge; the pod's end is eth0."""
+    """The outer end of the veth pair; the pod's end is eth0."""
     machine_ip: str = ""
     """The host's address in a multi-machine cluster; otherwise empty."""
     neighbors: IPv4Network | None = None
     """In a rootless cluster, the bridge's other range: the nodes' for a pod, and the reverse."""
     is_node: bool = False
-    """Whether the namespace is a node's, which does not get the `default_sysctls` of a pod."""
+    """Whether the namespace is a node's, which routes, and does not get `default_sysctls`."""
+    node_namespace: Path | None = None
+    """The namespace that gets `interface` and routes the pod; None if the bridge gets it."""
 
 
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
@@ -158,7 +163,7 @@ def join_namespace(attachment: Attachment) -> None:
 
     The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
-    leave_namespace(attachment.interface)
+    leave_namespace(attachment.interface, attachment.node_namespace)
     in_own_thread(_join, attachment)
 
 
@@ -177,9 +182,15 @@ def set_default_sysctls() -> None:
             raise_if_exhausted(error)  # only a lack of descriptors or memory is raised
 
 
-def leave_namespace(interface: str) -> None:
+def leave_namespace(interface: str, node_namespace: Path | None = None) -> None:
     """Undo `join_namespace`, even a partial one."""
-    with Netlink() as links:
+    try:
+        links = _links_of(node_namespace)
+    except OSError as error:
+        if error.errno in GONE_ERRNOS:  # the link has ended with the node's namespace
+            return
+        raise
+    with links:
         _remove_link(links, interface)
 
 
@@ -190,11 +201,11 @@ def is_joined(interface: str) -> bool:
 
 
 def interface_of(uid: str) -> str:
-    """Return the name of a pod's interface on the bridge; at most 15 characters."""
+    """Return the name of the outer end of a pod's veth pair; at most 15 characters."""
     return INTERFACE_PREFIX + hashlib.sha256(uid.encode()).hexdigest()[:11]
 
 
-def remove_namespace(path: Path, interface: str) -> None:
+def remove_namespace(path: Path, interface: str, node_namespace: Path | None = None) -> None:
     """Undo `create_namespace`, even a partial one.
 
     It is unmounted first: after a crash, a mounted namespace counts as a working sandbox.
@@ -207,13 +218,13 @@ def remove_namespace(path: Path, interface: str) -> None:
             while True:  # it may be mounted several times
                 mounting.unmount(path)
         if interface:
-            leave_namespace(interface)
+            leave_namespace(interface, node_namespace)
     path.unlink(missing_ok=True)
 
 
 def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
-    with Netlink() as outside:
+    with _links_of(attachment.node_namespace) as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
         if not attachment.is_node:
             set_default_sysctls()
@@ -249,51 +260,75 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 
 def _join(attachment: Attachment) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
-    with Netlink() as outside:
+    with _links_of(attachment.node_namespace) as outside:
         namespaces.enter(attachment.namespace_path)
         _connect(outside, attachment)
 
 
+def _links_of(namespace: Path | None) -> Netlink:
+    """Return a netlink client in a network namespace; for None, in this thread's."""
+
+    def enter_and_open(path: Path) -> Netlink:
+        namespaces.enter(path)
+        return Netlink()
+
+    return Netlink() if namespace is None else in_own_thread(enter_and_open, namespace)
+
+
 def _connect(outside: Netlink, attachment: Attachment) -> None:
-    """Attach this thread's namespace to the bridge; `outside` is in the bridge's namespace.
+    """Attach this thread's namespace to the bridge or to its node, where `outside` is."""
+    pod_address = attachment.pod_address
+    is_bridge_port = attachment.node_namespace is None
+    bridge_index = _index_of(outside, attachment.bridge) if is_bridge_port else 0
+    machine_ip = attachment.machine_ip
+    underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
+    with attachment.namespace_path.open() as namespace:
+        mac = POD_MAC_PREFIX + pod_address.ip.packed
+        outside.add_pair(attachment.interface, bridge_index, "eth0", mac, namespace.fileno())
+    with Netlink() as inside:
+        _configure_inside(inside, attachment, underlay_mtu)
+    index = _index_of(outside, attachment.interface)
+    if not is_bridge_port:
+        node_routing.add_pod(outside, index, pod_address.ip)
+        return
+    if attachment.is_node:
+        enable_hairpin(outside, index)
+    # In a rootless cluster, the bridge has no address in the pod network, and so needs a route.
+    for cidr in filter(None, (pod_address.network, attachment.neighbors)):
+        if attachment.gateway not in cidr:
+            outside.add_link_route(bridge_index, cidr)
+    outside.set_up(index)
+
+
+def _configure_inside(inside: Netlink, attachment: Attachment, underlay_mtu: int) -> None:
+    """Give this thread's namespace its addresses and routes.
 
     Packets to other machines may be wrapped in VXLAN, and must still fit the underlay: the network
-    between the machines. So with a `machine_ip`, the pod's routes get a smaller MTU. The
+    between the machines. So with an `underlay_mtu`, the pod's routes get a smaller MTU. The
     interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
     pod_address = attachment.pod_address
     gateway = attachment.gateway
-    bridge = attachment.bridge
-    interface = attachment.interface
-    machine_ip = attachment.machine_ip
     neighbors = attachment.neighbors
-    underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
-    with attachment.namespace_path.open() as namespace:
-        mac = POD_MAC_PREFIX + pod_address.ip.packed
-        outside.add_pair(interface, _index_of(outside, bridge), "eth0", mac, namespace.fileno())
-    with Netlink() as inside:
-        inside.set_up(_index_of(inside, "lo"))
-        if gateway.is_loopback:  # the cluster is rootless
-            route_loopback_addresses(inside)
-        index = _index_of(inside, "eth0")
-        inside.add_address(index, pod_address)
-        inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
-        inside.set_up(index)
-        # In a rootless cluster, the gateway is outside the pod network, so both sides need a route.
-        if gateway not in pod_address.network:
-            inside.add_link_route(index, IPv4Network(gateway))
-            outside.add_link_route(_index_of(outside, bridge), pod_address.network)
-        if neighbors is not None and neighbors != pod_address.network:
-            inside.add_link_route(index, neighbors)
-        # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough
-        # for both. Other packets only have to fit the underlay.
-        if underlay_mtu and underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
-            inside.limit_network_mtu(
-                index, pod_address.network, underlay_mtu - VXLAN_OVERHEAD_BYTES
-            )
-        route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
-        inside.add_default_route(gateway, route_mtu)
-    outside.set_up(_index_of(outside, interface))
+    inside.set_up(_index_of(inside, "lo"))
+    if gateway.is_loopback:  # the cluster is rootless
+        route_loopback_addresses(inside)
+    index = _index_of(inside, "eth0")
+    inside.add_address(index, pod_address)
+    inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
+    inside.set_up(index)
+    if gateway not in pod_address.network:  # as in a rootless cluster
+        inside.add_link_route(index, IPv4Network(gateway))
+    if neighbors is not None and neighbors != pod_address.network:
+        inside.add_link_route(index, neighbors)
+    # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough for
+    # both. Other packets only have to fit the underlay.
+    if underlay_mtu and underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
+        inside.limit_network_mtu(index, pod_address.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
+    route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
+    inside.add_default_route(gateway, route_mtu)
+    if attachment.is_node:
+        node_routing.become_router(inside, index, pod_address.ip)
 
 
 def _bridge_mac(name: str) -> bytes:

@@ -122,13 +122,14 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
 
 
 def _change_links(request: dict[str, Any], bridge: str) -> None:
+    node_namespace = Path(request["node_namespace"]) if request.get("node_namespace") else None
     match request:
         case {"verb": "add_node", "address": address}:
             network.ensure_bridge(bridge, IPv4Interface(address), is_on_host=False)
         case {"verb": "remove_node", "address": address}:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
-            network.remove_namespace(Path(path), interface)  # clear any earlier attempt
+            network.remove_namespace(Path(path), interface, node_namespace)  # any earlier attempt
             neighbors = request.get("neighbors")
             attachment = network.Attachment(
                 namespace_path=Path(path),
@@ -138,13 +139,14 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
                 interface=interface,
                 neighbors=IPv4Network(neighbors) if neighbors else None,
                 is_node=request.get("is_node", False),
+                node_namespace=node_namespace,
             )
             network.create_namespace(attachment)
         case {"verb": "share_node", "source": source, "path": path}:
             network.remove_namespace(Path(path), interface="")  # clear any earlier attempt
             network.share_namespace(Path(source), Path(path))
         case {"verb": "remove_pod", "path": path, "interface": interface}:
-            network.remove_namespace(Path(path), interface)
+            network.remove_namespace(Path(path), interface, node_namespace)
         case _:  # an unknown verb comes from a newer release than this process runs
             text = "the pod network is outdated; run `pybernetes down`, then `pybernetes up`"
             raise OSError(errno.EOPNOTSUPP, text)

@@ -1,7 +1,8 @@
 """Creates and removes the network namespace of a strict cluster's node.
 
-`pybernetes.linux.node_networks` describes these networks. One is connected like a pod's, and
-outlives the agent. Everything here blocks for milliseconds; the runtime calls it in a thread.
+`pybernetes.linux.node_networks` describes these networks. One is connected like a pod's, routes
+the node's pods, and outlives the agent. Everything here blocks for milliseconds; the runtime calls
+it in a thread.
 """
 
 import fcntl
@@ -29,7 +30,7 @@ class NodeNetwork:
         self._config = config
         self._holder = holder
         self._networks = NodeNetworks(config.node_networks, IPv4Address(config.gateway_ip), holder)
-        self._namespace_file = self._networks.namespace_file(config.node_ip)
+        self.namespace_file = self._networks.namespace_file(config.node_ip)
         self._id_file = self._networks.id_file(config.node_ip)
         self._interface = network.interface_of(f"{config.bridge}/{config.node_ip}")
         self._gateway = IPv4Interface((config.gateway_ip, PREFIX_BITS))
@@ -40,10 +41,14 @@ class NodeNetwork:
         can_create = holder is not None or not config.is_rootless
         return cls(config, holder) if config.node_networks and can_create else None
 
-    def ensure(self) -> None:
-        """Create the bridge and the node's network, unless they are intact. Raises OSError."""
+    def ensure(self) -> str:
+        """Create the bridge and the node's network, unless they are intact. Raises OSError.
+
+        Return the network's ID.
+        """
         with self._bridge_lock(fcntl.LOCK_SH):
             self._ensure()
+        return self._id_file.read_text()
 
     def _ensure(self) -> None:
         config = self._config
@@ -54,9 +59,9 @@ class NodeNetwork:
         self._id_file.unlink(missing_ok=True)
         address = IPv4Interface((config.node_ip, PREFIX_BITS))
         if self._holder is None:
-            network.remove_namespace(self._namespace_file, self._interface)
+            network.remove_namespace(self.namespace_file, self._interface)
             attachment = network.Attachment(
-                namespace_path=self._namespace_file,
+                namespace_path=self.namespace_file,
                 pod_address=address,
                 gateway=self._gateway.ip,
                 bridge=config.bridge,
@@ -67,7 +72,7 @@ class NodeNetwork:
         else:
             self._holder.call(
                 "add_pod",
-                path=str(self._namespace_file),
+                path=str(self.namespace_file),
                 address=str(address),
                 gateway=config.gateway_ip,
                 interface=self._interface,
@@ -79,10 +84,10 @@ class NodeNetwork:
     def share(self, path: Path) -> dict[str, object]:
         """Mount the namespace as a hostNetwork pod's; return its record fields. Raises OSError."""
         if self._holder is None:
-            network.share_namespace(self._namespace_file, path)
+            network.share_namespace(self.namespace_file, path)
             return {"netns": str(path)}
         real_path = os.path.realpath(path)
-        source = str(self._namespace_file)
+        source = str(self.namespace_file)
         response, _ = self._holder.call("share_node", source=source, path=real_path)
         return rootless.namespaces_of(response["pid"], real_path)
 
@@ -111,9 +116,7 @@ class NodeNetwork:
         config = self._config
         self._id_file.unlink(missing_ok=True)
         # A rootless node's link ends with its namespace, once the proxy has closed its sockets.
-        network.remove_namespace(
-            self._namespace_file, "" if config.is_rootless else self._interface
-        )
+        network.remove_namespace(self.namespace_file, "" if config.is_rootless else self._interface)
         if config.is_rootless or config.keep_address:
             return
         with self._bridge_lock(fcntl.LOCK_EX):

@@ -7,7 +7,8 @@ What a pod gets depends on the node:
   (`network_holder.py`). An agent inside the cluster's user namespace adds the IPC and PID ones.
 - On any other rootless node, pods get no namespaces, and share the host's network.
 
-A hostNetwork pod gets the node's own network namespace if there is one (`node_network.py`).
+If the node has its own network namespace (`node_network.py`), hostNetwork pods get that one, and
+the other pods' networks are attached to it.
 """
 
 import asyncio
@@ -40,17 +41,24 @@ class PodNamespaces:
         self._may_mount = self._is_root or user_namespace.is_inside()
         self._network_lock = asyncio.Lock()
         self.node_network = NodeNetwork.find(config, holder)
+        self._node_network_id = ""
+        self._node_namespace = self.node_network.namespace_file if self.node_network else None
 
     async def connect_node(self) -> None:
         """Give the node its address, on the bridge or in its own network. Raises OSError."""
         config = self._config
         if self.node_network is not None:
-            await in_thread(self.node_network.ensure)
+            self._node_network_id = await in_thread(self.node_network.ensure)
         elif self._is_root:
             address = network.with_prefix_of(config.node_ip, config.cluster_cidr)
             await in_thread(network.ensure_bridge, config.bridge, address)
         elif self._holder is not None:
             await in_thread(rootless.add_node, self._holder, config)
+
+    def is_detached(self, files: PodFiles) -> bool:
+        """Return whether a pod's sandbox belongs to a node network that has been replaced."""
+        sandbox = files.sandbox() if self.node_network else None
+        return sandbox is not None and sandbox.get("node_network_id") != self._node_network_id
 
     async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
         """Create a pod's namespaces, replacing any old ones. Raises StartError.
@@ -66,7 +74,12 @@ class PodNamespaces:
         try:
             if self._holder is not None and not pod.host_network:
                 record = await in_thread(
-                    rootless.add_pod, self._holder, self._config, files, pod.ip
+                    rootless.add_pod,
+                    self._holder,
+                    self._config,
+                    files,
+                    pod.ip,
+                    self._node_namespace,
                 )
             if self.node_network is not None and pod.host_network:
                 record |= await in_thread(self.node_network.share, files.netns)
@@ -78,6 +91,8 @@ class PodNamespaces:
         except OSError as error:
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
+        if self.node_network is not None:
+            record["node_network_id"] = self._node_network_id
         if pod.share_processes and self._may_mount and not pod.host_pid:
             # A pause process holds the shared PID namespace. `finish` defers cancellation until the
             # call has completed.
@@ -88,8 +103,7 @@ class PodNamespaces:
         """Create the user and network namespaces that a pod needs; return their record fields."""
         record: dict[str, object] = {"netns": None}
         interface = network.interface_of(pod.uid)
-        async with self._network_lock:
-            await in_thread(network.remove_namespace, files.netns, interface)
+        await self._remove_network(files, interface)
         if not pod.host_users:
             root_uid = first_user(pod.ip)  # the host UID of the pod's root, derived from its IP
             try:
@@ -109,6 +123,7 @@ class PodNamespaces:
                 bridge=self._config.bridge,
                 interface=interface,
                 machine_ip=self._config.external_ip,
+                node_namespace=self._node_namespace,
             )
             async with self._network_lock:
                 await in_thread(connect, attachment)
@@ -120,17 +135,20 @@ class PodNamespaces:
     async def remove(self, files: PodFiles, uid: str) -> None:
         """Remove those namespaces of a pod that exist."""
         if self._holder is not None and files.netns.exists():
-            await in_thread(rootless.remove_pod, self._holder, files)
+            await in_thread(rootless.remove_pod, self._holder, files, self._node_namespace)
         elif files.netns.exists():
             # Without root, a link of that name on the host belongs to a copy of this cluster.
             interface = network.interface_of(uid) if is_host_root() else ""
-            async with self._network_lock:
-                await in_thread(network.remove_namespace, files.netns, interface)
+            await self._remove_network(files, interface)
         if self._may_mount:
             await in_thread(remove_shared, files)
         if pause_pids := files.pause_pids():
             shim_pid, _ = pause_pids  # the shim is the process that supervises the pause process
             await terminate(shim_pid, grace_s=0)
+
+    async def _remove_network(self, files: PodFiles, interface: str) -> None:
+        async with self._network_lock:
+            await in_thread(network.remove_namespace, files.netns, interface, self._node_namespace)
 
 
 def disconnect_node(config: Config) -> None:

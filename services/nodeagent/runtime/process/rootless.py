@@ -36,7 +36,9 @@ def add_node(holder: RootlessNetwork, node: Config) -> None:
     holder.call("add_node", address=str(with_prefix_of(node.node_ip, node.cluster_cidr)))
 
 
-def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> dict[str, object]:
+def add_pod(
+    holder: RootlessNetwork, node: Config, files: PodFiles, ip: str, node_namespace: Path | None
+) -> dict[str, object]:
     """Create a pod's network anew; return the namespaces for its containers. Raises OSError."""
     path = os.path.realpath(files.netns)
     response, _ = holder.call(
@@ -46,6 +48,7 @@ def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> 
         gateway=node.pod_gateway,
         interface=interface_of(files.path.name),
         neighbors=holder.nodes and str(holder.nodes),
+        node_namespace=node_namespace and str(node_namespace),
     )
     return namespaces_of(response["pid"], path)
 
@@ -56,9 +59,14 @@ def namespaces_of(holder_pid: int, path: str) -> dict[str, object]:
     return {"netns": f"{process}/root{path}", "cluster_userns": f"{process}/ns/user"}
 
 
-def remove_pod(holder: RootlessNetwork, files: PodFiles) -> None:
+def remove_pod(holder: RootlessNetwork, files: PodFiles, node_namespace: Path | None) -> None:
     """Undo `add_pod`. Raises OSError."""
-    holder.call("remove_pod", path=str(files.netns), interface=interface_of(files.path.name))
+    holder.call(
+        "remove_pod",
+        path=str(files.netns),
+        interface=interface_of(files.path.name),
+        node_namespace=node_namespace and str(node_namespace),
+    )
 
 
 def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:

@@ -140,7 +140,10 @@ class ProcessRuntime(ContainerRuntime):
             # Kill the processes of any start that the previous agent left half done.
             await kill_unfinished(self._pods_dir, _pause_pids)
         for uid in await self.pods():
-            for run in PodFiles(self._pods_dir / uid).all_runs():
+            files = PodFiles(self._pods_dir / uid)
+            if self._namespaces.is_detached(files):  # the pod then gets a new sandbox
+                await self.release_network(uid)
+            for run in files.all_runs():
                 self._exits.watch(uid, run)
             await self._relock_volume_layers(uid)
         self._images.tidy_in_background()
