@@ -28,10 +28,10 @@ from pybernetes.machinery.errors import ApiError
 
 from ..boundaries import contain_errors, run_with_retries
 from ..core.pods import admission
-from ..core.pods.deferred import deferral_reason, with_resize_granted
+from ..core.pods.deferred import resize_shortage, with_resize_granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
-from ..core.pods.resize import requests_more_than_allocated
+from ..core.pods.resize import Shortage, requests_more_than_allocated
 from .actions import PodActions
 from .extension import Extension
 from .worker import PodWorker
@@ -325,25 +325,25 @@ class PodManager:
         pod = worker.pod
         return pod.metadata.deletion_timestamp is not None or admission.is_terminal(pod)
 
-    def _admit_resize(self, pod: Pod) -> str:
-        """Admit a pod's resize; return why it is deferred, or "" if it fits.
+    def _admit_resize(self, pod: Pod) -> Shortage | None:
+        """Admit a pod's resize; return what the node lacks for it, or None if it fits.
 
         Kubernetes: `handlePodResourcesResize`.
         """
         uid = pod.metadata.uid
-        why_deferred = ""
+        shortage = None
         if not requests_more_than_allocated(pod):
             self._granted_resizes.pop(uid, None)
         elif self._granted_resizes.get(uid) != pod.spec:
             others = (other for other in self._admitted_pods() if other.metadata.uid != uid)
-            why_deferred = deferral_reason(pod, others, self.host(), [*self._deferred_resizes])
-            if not why_deferred:
+            shortage = resize_shortage(pod, others, self.host(), [*self._deferred_resizes])
+            if shortage is None:
                 self._granted_resizes[uid] = pod.spec
-        if why_deferred:
+        if shortage is not None:
             self._deferred_resizes.setdefault(uid)  # a pod keeps its place in this ordered set
         else:
             self._deferred_resizes.pop(uid, None)
-        return why_deferred
+        return shortage
 
     def _retry_deferred(self) -> None:
         """Wake the pods whose resize is deferred.

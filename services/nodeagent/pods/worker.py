@@ -48,7 +48,7 @@ from ..core.pods.mirrors import is_static
 from ..core.pods.observed import Observed
 from ..core.pods.plan import Inputs, Plan, PodFailure, RemoveSandbox
 from ..core.pods.reboot import has_stale_readiness
-from ..core.pods.resize import is_deferred
+from ..core.pods.resize import Shortage, reports_shortage
 from ..core.pods.stop_order import spec_grace_s
 from ..runtime.protocol import Rejected
 from .actions import PodActions
@@ -85,8 +85,8 @@ class PodWorker:
     ) -> None:
         self.refusal = rejection
         """Set if admission rejected the pod."""
-        self.shortage: Callable[[Pod], str] = lambda _pod: ""
-        """Returns why the pod's resize must be deferred, or "". The pod manager sets this."""
+        self.shortage: Callable[[Pod], Shortage | None] = lambda _pod: None
+        """Returns what the node lacks for the pod's resize. The pod manager sets this."""
         self.terminated = asyncio.Event()
         """Set once the pod has terminated."""
         self.readiness_checked = asyncio.Event()
@@ -346,7 +346,7 @@ class PodWorker:
         if inputs.observed.sandbox is not None and not (
             plan.terminal or _has_deletion_timestamp(self._pod)
         ):
-            await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
+            await self._actions.resize_pod(inputs.pod, is_deferred=inputs.shortage is not None)
         if not plan.steps and self._probes.is_starting():
             # A container without probes is about to become ready, and `_probes` then requests a
             # sync. As in the kubelet, such a container is never reported as running but unready.
@@ -381,7 +381,8 @@ class PodWorker:
         if any(isinstance(step, RemoveSandbox) for step in plan.steps):
             return True  # the containers' exit codes are removed with the sandbox
         # The status decides whether containers start with their old or their new resources.
-        return is_deferred(inputs.pod) != bool(inputs.shortage) and not plan.terminal
+        has_shortage = inputs.shortage is not None
+        return reports_shortage(inputs.pod) != has_shortage and not plan.terminal
 
     async def _observe(self) -> Inputs:
         """Gather the inputs of `decide`, and make the probes match the running containers."""

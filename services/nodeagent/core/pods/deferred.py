@@ -16,7 +16,7 @@ from pybernetes.rules.pod_resources import CPU, MEMORY, requested
 
 from . import admission
 from .qos import qos_class
-from .resize import NO_CAPACITY, requests_more_than_allocated
+from .resize import DEFERRED, INFEASIBLE, NO_CAPACITY, Shortage, requests_more_than_allocated
 
 
 class _Rank(NamedTuple):
@@ -34,10 +34,10 @@ def with_resize_granted(pod: Pod) -> Pod:
     return msgspec.structs.replace(pod, status=status_without_allocation)
 
 
-def deferral_reason(
+def resize_shortage(
     pod: Pod, others: Iterable[Pod], node: admission.Host, deferred_uids: Sequence[str]
-) -> str:
-    """Return why a pod's resize must wait; empty if it fits.
+) -> Shortage | None:
+    """Return what the node lacks for a pod's resize; None if the resize fits.
 
     The resizes that rank higher are granted first, on paper. The pod gets what they leave.
     `deferred_uids` is the queue of pods whose resize already waits.
@@ -56,16 +56,17 @@ def deferral_reason(
     return _shortage(resizing=pod, unchanged=[*occupants.values()], node=node)
 
 
-def _excess_over_capacity(pod: Pod, node: admission.Host) -> str:
+def _excess_over_capacity(pod: Pod, node: admission.Host) -> Shortage | None:
     """Describe a request that exceeds the whole node. From 1.36 on, the API server refuses it."""
     if node.allocatable is None or not node.release.disables("1.36"):
-        return ""
+        return None
     requests = requested(pod.spec)
     for name in (MEMORY, CPU):
         capacity = node.allocatable.get(name, 0)
         if requests.get(name, 0) > capacity:
-            return f"{NO_CAPACITY}: {name}, requested: {requests[name]}, capacity: {capacity}"
-    return ""
+            message = f"{NO_CAPACITY}: {name}, requested: {requests[name]}, capacity: {capacity}"
+            return Shortage(INFEASIBLE, message)
+    return None
 
 
 def _resizes_ahead_of(pod: Pod, others: Iterable[Pod], deferred_uids: Sequence[str]) -> list[Pod]:
@@ -88,10 +89,10 @@ def _resizes_ahead_of(pod: Pod, others: Iterable[Pod], deferred_uids: Sequence[s
     return sorted((other for other in waiting if rank(other) < rank(pod)), key=rank)
 
 
-def _shortage(*, resizing: Pod, unchanged: Sequence[Pod], node: admission.Host) -> str:
-    """Describe the resource that the node lacks for a resize; empty if it has enough.
+def _shortage(*, resizing: Pod, unchanged: Sequence[Pod], node: admission.Host) -> Shortage | None:
+    """Describe the resource that the node lacks for a resize; None if it has enough.
 
     `resizing` counts with the requests in its spec, and the other pods with what they occupy.
     """
     rejection = admission.insufficient_resource(resizing, unchanged, node)
-    return rejection.message if rejection else ""
+    return Shortage(DEFERRED, rejection.message) if rejection else None

@@ -14,6 +14,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .observed import Limits, Observed, Sandbox
 from .probes import Health
+from .resize import Shortage
 from .restarts import Backoff, Failure
 
 SANDBOX = ""
@@ -142,8 +143,8 @@ class Inputs:
     """The last failed step, by container name or `SANDBOX`."""
     ending: PodFailure | None = None
     """Set if the node terminates the pod, for example by eviction."""
-    shortage: str = ""
-    """Describes the resource that the node lacks for the pod's resize; empty if it fits."""
+    shortage: Shortage | None = None
+    """What the node lacks for the pod's resize; None if the resize fits."""
     started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
     """By container name, the resources of a run that the pod's status may not show yet."""
     release: Release = DEFAULT

@@ -37,7 +37,16 @@ CONDITIONS = (PENDING, IN_PROGRESS)
 DEFERRED = "Deferred"
 INFEASIBLE = "Infeasible"
 NO_CAPACITY = "Node didn't have enough capacity"
-"""Starts the description of a shortage that even an empty node would have."""
+"""Starts the message of a shortage that even an empty node would have."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shortage:
+    """The lack of a resource that keeps the node from granting a resize."""
+
+    reason: str
+    """`DEFERRED` if other pods occupy the resource; `INFEASIBLE` if the node is too small."""
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +135,12 @@ def is_pending(pod: Pod) -> bool:
     )
 
 
-def is_deferred(pod: Pod) -> bool:
-    """Return whether the pod's status says that the node lacks resources for its resize."""
+def reports_shortage(pod: Pod) -> bool:
+    """Return whether the pod's status says that the node lacks resources for its resize.
+
+    A resize is also infeasible if the node enforces no limits. In a stored status, only the message
+    tells that from a shortage.
+    """
     return any(
         condition.type == PENDING
         and (condition.reason == DEFERRED or condition.message.startswith(NO_CAPACITY))
@@ -153,12 +166,12 @@ def requests_more_than_allocated(pod: Pod) -> bool:
 def resize(
     pod: Pod,
     observed: Observed,
-    shortage: str = "",
+    shortage: Shortage | None = None,
     started_with: Mapping[str, ResourceRequirements] | None = None,
 ) -> Resize:
     """Compare the desired and the actual resources of a pod's running containers.
 
-    `shortage` describes the resource that the node lacks, if any. `started_with` has, by container
+    `shortage` is set if the node lacks a resource for the resize. `started_with` has, by container
     name, the resources of containers that the pod's status may not show yet.
 
     Kubernetes: `computePodResizeAction`.
@@ -171,7 +184,7 @@ def resize(
         from_status = _reported_resources(run, reported.get(container.name))
         at_start = started_with.get(container.name, container.resources)
         actual[container.name] = from_status or at_start
-    if shortage:
+    if shortage is not None:
         return _ungranted_resize(shortage, actual, reported)
     changes: list[Change] = []
     to_report: dict[str, ResourceRequirements] = {}
@@ -200,14 +213,14 @@ def resize(
 
 
 def _ungranted_resize(
-    shortage: str,
+    shortage: Shortage,
     actual: Mapping[str, ResourceRequirements],
     reported: Mapping[str, ContainerStatus],
 ) -> Resize:
     """Return a resize in which each container keeps what it has, even if it is not running."""
     kept = {name: status.resources for name, status in reported.items() if status.resources}
     return Resize(
-        pending=(INFEASIBLE if shortage.startswith(NO_CAPACITY) else DEFERRED, shortage),
+        pending=(shortage.reason, shortage.message),
         resources={**kept, **actual},
         allocated={
             name: status.allocated_resources

@@ -6,6 +6,7 @@ import json
 import pytest
 
 from pybernetes.contracts.forgiven import FORGIVEN
+from pybernetes.services.nodeagent.core.pods.resize import DEFERRED, Shortage
 from pybernetes.services.nodeagent.runtime.fake import FakeExec
 from pybernetes.services.nodeagent.runtime.protocol import StartError
 from tests.support.one_worker import one_worker
@@ -49,7 +50,7 @@ async def test_a_crash_does_not_give_a_container_its_deferred_resize(tmp_path):
     async with one_worker(tmp_path) as node:
         node.run("web", containers=[container("main", "", resources=old)], restartPolicy="Always")
         await node.start("web")
-        node.worker.shortage = lambda _pod: "no CPU"
+        node.worker.shortage = lambda _pod: Shortage(DEFERRED, "no CPU")
         resize(node, new)
         node.worker.update(node.pod("web"))  # the same sync sees the resize and the first crash
         [restarted] = (await node.exit("main", 1)).container_statuses

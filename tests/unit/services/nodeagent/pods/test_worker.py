@@ -16,6 +16,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
+from pybernetes.services.nodeagent.core.pods.resize import DEFERRED, Shortage
 from pybernetes.services.nodeagent.core.resources.groups import pod_path
 from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods import worker as worker_module
@@ -91,11 +92,11 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
         async with asyncio.TaskGroup() as tasks:
             running = tasks.create_task(worker.run())
             await settled()
-            worker.shortage = lambda _pod: "no memory"
+            worker.shortage = lambda _pod: Shortage(DEFERRED, "no memory")
             node.change("web", {"spec": {"containers": [{"name": "main", "resources": new}]}})
             worker.update(node.pod("web"))
             assert "Deferred" in [each.reason for each in (await settled()).conditions]
-            worker.shortage = lambda _pod: ""
+            worker.shortage = lambda _pod: None
             worker.poke()
             [status] = (await settled()).container_statuses
             running.cancel()

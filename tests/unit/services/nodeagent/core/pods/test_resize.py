@@ -12,7 +12,7 @@ from pybernetes.machinery.releases import parse
 from pybernetes.services.nodeagent.core.pods.admission import Host
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
-from pybernetes.services.nodeagent.core.pods.deferred import deferral_reason, with_resize_granted
+from pybernetes.services.nodeagent.core.pods.deferred import resize_shortage, with_resize_granted
 from pybernetes.services.nodeagent.core.pods.observed import (
     ContainerRun,
     Limits,
@@ -28,8 +28,11 @@ from pybernetes.services.nodeagent.core.pods.plan import (
     StopContainer,
 )
 from pybernetes.services.nodeagent.core.pods.resize import (
+    DEFERRED,
+    Shortage,
     limits_of,
     memory_decrease_error,
+    reports_shortage,
     requests_more_than_allocated,
     resize,
     resize_events,
@@ -174,7 +177,9 @@ def test_ephemeral_containers_do_not_keep_a_pod_running() -> None:
 
 
 MORE = {"requests": {"cpu": "200m"}}
-SHORTAGE = "Node didn't have enough resource: cpu, requested: 200, used: 0, capacity: 150"
+SHORTAGE = Shortage(
+    DEFERRED, "Node didn't have enough resource: cpu, requested: 200, used: 0, capacity: 150"
+)
 
 
 def under_allocated() -> Pod:
@@ -216,7 +221,7 @@ def test_a_crashed_container_keeps_its_allocation_while_its_resize_is_deferred()
             "Infeasible",
             "Node didn't have enough capacity: cpu, requested: 200, capacity: 150",
         ),
-        ("1.36", "Deferred", SHORTAGE),
+        ("1.36", "Deferred", SHORTAGE.message),
     ],
 )
 def test_a_resize_beyond_the_nodes_capacity_is_infeasible_before_1_36(
@@ -224,10 +229,11 @@ def test_a_resize_beyond_the_nodes_capacity_is_infeasible_before_1_36(
 ) -> None:
     subject = under_allocated()
     host = Host(allocatable={"cpu": 150, "pods": 1}, release=parse(version))
-    shortage = deferral_reason(subject, (), host, ())
+    shortage = resize_shortage(subject, (), host, ())
     tree = status_of(replace(inputs_of(subject, run()), shortage=shortage))
     [condition] = [each for each in tree["conditions"] if each["type"] == "PodResizePending"]
     assert (condition["reason"], condition["message"]) == (reason, message)
+    assert reports_shortage(msgspec.convert({"status": tree}, Pod))
     assert tree["containerStatuses"][0]["allocatedResources"] == {"cpu": "100m"}
 
 
@@ -246,7 +252,7 @@ def test_free_resources_go_to_one_resize_by_priority_then_age() -> None:
         return [
             each.metadata.uid
             for each in pods
-            if not deferral_reason(each, [one for one in pods if one is not each], host, ["b", "a"])
+            if not resize_shortage(each, [one for one in pods if one is not each], host, ["b", "a"])
         ]
 
     a = growing("a")
