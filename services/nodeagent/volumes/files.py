@@ -44,7 +44,7 @@ from pybernetes.machinery.host_restrictions import format_needs_root
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
-from ..core.volumes.mounts import Mount, without_recursion
+from ..core.volumes.mounts import Mount, check_recursion_is_optional
 from ..core.volumes.pvc import setup_error
 from ..host import log_links
 from ..host.public_paths import set_mode
@@ -354,7 +354,7 @@ def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     except OSError as error:
         if error.errno not in UNSUPPORTED_ERRNOS:
             raise
-        without_recursion(mount)  # raises unless the mount may fall back
+        check_recursion_is_optional(mount)
     return mount_point
 
 

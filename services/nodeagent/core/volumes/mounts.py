@@ -56,11 +56,16 @@ def mounts(
     return sorted(volume_mounts, key=lambda mount: mount.target)
 
 
-def without_recursion(mount: Mount) -> Mount:
-    """Return a mount for a runtime that cannot make submounts read-only. Raises ConfigError."""
+def check_recursion_is_optional(mount: Mount) -> None:
+    """Raise ConfigError if a mount requires its submounts to be read-only."""
     if mount.recursive_read_only and not mount.if_possible:
         text = "requested recursive read-only mode, but it is not supported by the runtime"
         raise ConfigError(f'volume "{mount.volume}" {text}')
+
+
+def without_recursion(mount: Mount) -> Mount:
+    """Return a mount for a runtime that cannot make submounts read-only. Raises ConfigError."""
+    check_recursion_is_optional(mount)
     return replace(mount, recursive_read_only=False)
 
 
