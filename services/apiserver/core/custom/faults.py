@@ -24,7 +24,7 @@ from pybernetes.primitives.dataclass import dataclass
 from ..rules import checks
 from . import formats, numbers
 from .correlation import is_same, item_finder
-from .json_types import TYPE_NAMES, allows_type, has_duplicates, is_in_enum, types_of
+from .json_types import INT64_END, TYPE_NAMES, allows_type, has_duplicates, is_in_enum, types_of
 
 ABSENT: Final = object()
 """Sentinel for a value with no correlated old value."""
@@ -32,7 +32,6 @@ ABSENT: Final = object()
 ROOT_FIELD: Final = "<nil>"
 """The field name for errors about the object as a whole."""
 
-_INT64_END: Final = 1 << 63
 _NUMBER_FORMATS: Final = ("int32", "int64", "float", "double")
 
 
@@ -71,7 +70,7 @@ class _Validator:
         """Validate a value, and report its errors even if it is unchanged."""
         if value is None:
             return self._validate_null(schema, path)
-        if value.__class__ is int and value >= _INT64_END:
+        if value.__class__ is int and value >= INT64_END:
             value = float(value)  # as Go decodes it
         steps: list[_Result] = []
         if types_of(schema) or formats.of(schema):

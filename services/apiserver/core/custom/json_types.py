@@ -13,6 +13,9 @@ from . import formats
 EXACT_MAX: Final = float(2**53 - 1)
 """The largest integer up to which floats represent every integer exactly."""
 
+INT64_END: Final = 1 << 63
+"""The smallest integer that is too large for Go's int64. Go decodes it as a float."""
+
 TYPE_NAMES: Final[dict[type, str]] = {
     str: "string",
     bool: "boolean",

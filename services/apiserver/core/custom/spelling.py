@@ -11,7 +11,8 @@ from pybernetes.formats import go_marshal, json_parts
 from pybernetes.machinery import json_values
 from pybernetes.machinery.resource import Json
 
-_INT64_END: Final = 1 << 63
+from .json_types import INT64_END
+
 _HEAD: Final = ("kind", "apiVersion", "metadata")
 """These members are not free-form, and other code relies on their order and spelling."""
 
@@ -48,4 +49,4 @@ def _has_whole_float(value: Any) -> bool:
     if isinstance(value, dict | list):
         children = value.values() if isinstance(value, dict) else value
         return any(map(_has_whole_float, children))
-    return isinstance(value, float) and value.is_integer() and abs(value) < _INT64_END
+    return isinstance(value, float) and value.is_integer() and abs(value) < INT64_END
