@@ -261,8 +261,8 @@ class PodWorker:
             if outlook.is_held or plan.waiting:
                 return ""
         if waiting := [*plan.waiting.values(), *backing_off]:
-            reason, message = waiting[0]
-            return f"{reason}: {message}"
+            first = waiting[0]
+            return f"{first.reason}: {first.message}"
         is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
         return "starts" if is_starting else ""
 

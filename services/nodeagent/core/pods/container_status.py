@@ -26,6 +26,7 @@ from .admission import is_terminal
 from .observed import ContainerRun, Phase
 from .plan import Inputs, Plan
 from .resize import Resize
+from .restarts import Waiting
 
 MESSAGES_BYTES_MAX = 12 << 10
 """Limit on all termination messages of a pod. Source: MaxPodTerminationMessageLogLength."""
@@ -123,11 +124,10 @@ def _last_reported_if_finished(report: Report, name: str) -> ContainerStatus | N
     return next(matching, None) if is_terminal(pod) or is_ending else None
 
 
-def _waiting_state(report: Report, why_waiting: tuple[str, str] | None) -> ContainerStateWaiting:
+def _waiting_state(report: Report, why_waiting: Waiting | None) -> ContainerStateWaiting:
     """Return the waiting state for a reason and message; without them, that of a new container."""
     if why_waiting is not None:
-        reason, message = why_waiting
-        return ContainerStateWaiting(reason=reason, message=message)
+        return ContainerStateWaiting(reason=why_waiting.reason, message=why_waiting.message)
     has_inits = bool(report.inputs.pod.spec.init_containers)
     return ContainerStateWaiting(reason="PodInitializing" if has_inits else "ContainerCreating")
 

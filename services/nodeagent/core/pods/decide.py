@@ -43,7 +43,7 @@ from .plan import (
     UnprepareClaims,
 )
 from .resize import resize
-from .restarts import PULL_FAILED, Backoff, Reset, reset_of, should_restart
+from .restarts import PULL_FAILED, Backoff, Reset, Waiting, reset_of, should_restart
 from .status import start_time
 from .stop_order import DEADLINE_EXCEEDED, probe_grace_s, spec_grace_s, stop_steps, terminate
 
@@ -298,7 +298,8 @@ def _plan_restart(inputs: Inputs, container: Container, run: ContainerRun) -> Pl
         f"back-off {_format_duration(backoff.delay_s)} restarting failed container={container.name}"
         f" pod={meta.name}_{meta.namespace}({meta.uid})"
     )
-    return Plan(recheck_at=restart_at, waiting={container.name: ("CrashLoopBackOff", message)})
+    waiting = Waiting("CrashLoopBackOff", message)
+    return Plan(recheck_at=restart_at, waiting={container.name: waiting})
 
 
 def _plan_finish(inputs: Inputs, terminal: str) -> Plan:

@@ -12,7 +12,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .admission import is_terminal
 from .plan import Plan
-from .restarts import PULL_BACKOFF, PULL_FAILED
+from .restarts import PULL_BACKOFF, format_pull_backoff
 from .stop_order import DEADLINE_EXCEEDED
 
 
@@ -40,7 +40,8 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
         for container in statuses
         if container.state.waiting
     }
-    for name, (reason, message) in plan.waiting.items():
+    for name, waiting in plan.waiting.items():
+        reason = waiting.reason
         if reported.get(name) == reason:
             continue
         if reason == "CrashLoopBackOff":
@@ -50,8 +51,7 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
         elif reason == "InvalidImageName":
             yield PodEvent(name, "Warning", "Failed", f"Error: {reason}")
         elif reason == PULL_BACKOFF:
-            text = message.partition(f": {PULL_FAILED}")[0]  # Back-off pulling image "nginx"
-            yield PodEvent(name, "Normal", "BackOff", text)
+            yield PodEvent(name, "Normal", "BackOff", format_pull_backoff(waiting.image))
             yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_BACKOFF}")
     if plan.ending == DEADLINE_EXCEEDED and not is_terminal(pod):
         yield PodEvent("", "Normal", plan.ending.reason, plan.ending.message)

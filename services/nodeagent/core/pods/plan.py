@@ -15,7 +15,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .observed import Limits, Observed, Sandbox
 from .probes import Health
 from .resize import Shortage
-from .restarts import Backoff, Failure
+from .restarts import Backoff, Failure, Waiting
 
 SANDBOX = ""
 """Stands for the sandbox where a container's name is expected, as in `Inputs.failures`."""
@@ -104,7 +104,7 @@ class Plan:
 
     steps: tuple[Step, ...] = ()
     recheck_at: datetime | None = None
-    waiting: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    waiting: Mapping[str, Waiting] = field(default_factory=dict)
     """The waiting reason and message of each container that cannot start."""
     finished: bool = False
     """The pod is deleted and no container is running, so it can be cleaned up."""
@@ -123,7 +123,7 @@ class Plan:
         stopped = {step.name for step in in_progress.steps if isinstance(step, StopContainer)}
         started = {step.name for step in in_progress.steps if isinstance(step, StartContainer)}
         replaced = stopped & started
-        waiting = dict.fromkeys(replaced, ("ContainerCreating", ""))
+        waiting = dict.fromkeys(replaced, Waiting("ContainerCreating"))
         waiting.update(self.waiting)
         return replace(self, terminal="", ending=None, waiting=waiting)
 

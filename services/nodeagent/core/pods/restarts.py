@@ -70,6 +70,21 @@ KUBELET_PULL_RETRY = Retry(initial_s=10, max_s=300)
 
 
 @dataclass(frozen=True, slots=True)
+class Waiting:
+    """Why a container cannot start, as its status shows it."""
+
+    reason: str
+    message: str = ""
+    image: str = ""
+    """The image whose pull is in back-off; set only with the reason `PULL_BACKOFF`."""
+
+
+def format_pull_backoff(image: str) -> str:
+    """Return the message of a pull back-off's event, which also starts the waiting message."""
+    return f'Back-off pulling image "{image}"'
+
+
+@dataclass(frozen=True, slots=True)
 class Failure:
     """A failure to start a container or sandbox, and when to retry."""
 
@@ -80,12 +95,12 @@ class Failure:
     image: str = ""
 
     @property
-    def waiting_status(self) -> tuple[str, str]:
+    def waiting_status(self) -> Waiting:
         """The waiting reason and message for the container status."""
         if self.reason == PULL_FAILED and self.count > 1:
-            prefix = f'Back-off pulling image "{self.image}"'
-            return PULL_BACKOFF, f"{prefix}: {PULL_FAILED}: {self.message}"
-        return self.reason, self.message
+            message = f"{format_pull_backoff(self.image)}: {PULL_FAILED}: {self.message}"
+            return Waiting(PULL_BACKOFF, message, image=self.image)
+        return Waiting(self.reason, self.message)
 
 
 def next_failure(

@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
     StopContainer,
 )
 from pybernetes.services.nodeagent.core.pods.probes import Health, Kind
-from pybernetes.services.nodeagent.core.pods.restarts import Backoff, next_failure
+from pybernetes.services.nodeagent.core.pods.restarts import Backoff, Waiting, next_failure
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
 
@@ -94,9 +94,9 @@ def test_first_restart_is_immediate_and_the_second_backs_off() -> None:
     again = decide(inputs_of(pod(), run(code=1, attempt=1), backoffs={"main": Backoff(10)}))
     assert again.steps == ()
     assert again.recheck_at == NOW + timedelta(seconds=10)
-    reason, message = again.waiting["main"]
-    assert reason == "CrashLoopBackOff"
-    assert message == "back-off 10s restarting failed container=main pod=web_default(u)"
+    waiting = again.waiting["main"]
+    assert waiting.reason == "CrashLoopBackOff"
+    assert waiting.message == "back-off 10s restarting failed container=main pod=web_default(u)"
 
 
 @pytest.mark.parametrize(
@@ -218,13 +218,13 @@ def test_start_failure_backs_off_without_blocking_other_containers() -> None:
     plan = decide(inputs_of(pod(containers=mains), failures={"main": failure}))
     assert plan.steps == (StartContainer("other", 0),)
     assert (plan.waiting, plan.recheck_at) == (
-        {"main": ("ErrImagePull", "no such image")},
+        {"main": Waiting("ErrImagePull", "no such image")},
         NOW + timedelta(seconds=1),
     )
     again = next_failure(failure, "ErrImagePull", "no such image", NOW, "i")
     message = 'Back-off pulling image "i": ErrImagePull: no such image'
     assert (again.waiting_status, again.retry_at) == (
-        ("ImagePullBackOff", message),
+        Waiting("ImagePullBackOff", message, image="i"),
         NOW + timedelta(seconds=2),
     )
 

@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.core.pods.events import events_of
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan, StartContainer, StopContainer
 from pybernetes.services.nodeagent.core.pods.probes import Health
-from pybernetes.services.nodeagent.core.pods.restarts import Failure
+from pybernetes.services.nodeagent.core.pods.restarts import Failure, Waiting
 from pybernetes.services.nodeagent.core.pods.status import guard_phase, status, status_patch
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
@@ -57,8 +57,8 @@ def test_sidecar_exit_code_does_not_affect_the_phase() -> None:
 
 def test_waiting_reason_emits_its_events_once() -> None:
     pod = msgspec.convert(pod_tree(uid="u"), Pod)
-    message = 'Back-off pulling image "app": ErrImagePull: not found'
-    plan = Plan(waiting={"main": ("ImagePullBackOff", message)})
+    failure = Failure("ErrImagePull", "not found", retry_at=NOW, count=2, image="app")
+    plan = Plan(waiting={"main": failure.waiting_status})
     assert [(each.type, each.reason, each.message) for each in events_of(pod, plan)] == [
         ("Normal", "BackOff", 'Back-off pulling image "app"'),
         ("Warning", "Failed", "Error: ImagePullBackOff"),
@@ -218,7 +218,9 @@ def test_a_container_keeps_its_waiting_reason_while_its_failed_pod_is_stopped() 
     assert interim.container_statuses == pod.status.container_statuses
 
 
-@pytest.mark.parametrize(("waiting", "expected"), [({}, "True"), ({"main": ("Back", "")}, "False")])
+@pytest.mark.parametrize(
+    ("waiting", "expected"), [({}, "True"), ({"main": Waiting("Back")}, "False")]
+)
 def test_a_restarting_sidecar_uninitializes_a_pod_whose_containers_all_wait(waiting, expected):
     observed = Observed(None, {name: (run(name, code=1),) for name in ("side", "main")})
     pod = msgspec.convert(pod_tree(uid="u", initContainers=[SIDECAR]), Pod)
