@@ -3,6 +3,7 @@
 - `volumes/UID/NAME`: a volume; either a plain directory or a mount point
 - `memory/UID/NAME`: a volume with secret files that the agent writes (memory.py)
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
+- `volumes/UID/..new_NAME/`: an emptyDir that is being created
 - `volumes/UID/..held_volumes/`: the ReadWriteOncePod volumes that the pod holds (exclusive.py)
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
 - `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/staging.py)
@@ -54,6 +55,8 @@ from . import atomic, memory, ownership, paths, sub_paths
 # Reserved directory names, which are not valid volume names.
 MOUNTS = "..mounts"
 MESSAGES = "termination_messages"
+_UNFINISHED_PREFIX = "..new_"
+"""Precedes the name of an emptyDir that is being created. No other reserved name starts with it."""
 STAGED = "csi"
 """The directory of CSI staging paths."""
 KUBELET_STAGED = "plugins/kubernetes.io/csi"
@@ -287,7 +290,7 @@ def _prepare_empty_dir(
     """Create an emptyDir, and mount memory on it if its medium says so and the agent is root."""
     if not directory.is_dir():
         # The directory gets its name last, so that it never exists with the wrong mode or group.
-        temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
+        temporary = directory.with_name(_UNFINISHED_PREFIX + directory.name)
         temporary.mkdir(parents=True, exist_ok=True)
         # Where owners are only recorded, no tmpfs is mounted, so imitate a tmpfs's sticky bit.
         is_sticky = content.in_memory and owners.are_recorded
