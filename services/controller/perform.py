@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Protocol, assert_never
 
 from pybernetes.api.core_v1 import Namespace
@@ -85,8 +86,8 @@ class Performer:
                 await self._adopt(action, record_write)
             case Batch():
                 await self._batch(action, record_write)
-            case DeleteContents(contents, namespace):
-                await self._delete_contents(contents, namespace)
+            case DeleteContents():
+                await self._delete_contents(action)
             case Finalize(namespace):
                 await self._finalize(namespace, record_write)
             case RecordEvent(about, type_, reason, message):
@@ -226,19 +227,24 @@ class Performer:
             # then wait for its cache.
             raise next(filter(is_outcome_unknown, failures), failures[0])
 
-    async def _delete_contents(self, resources: tuple[Resource, ...], namespace: str) -> None:
+    async def _delete_contents(self, action: DeleteContents) -> None:
         """Delete all that can be deleted, then raise ContentsRemain if something could not.
 
         Kubernetes: `deleteAllContent`, `deleteAllContentForGroupVersionResource`,
         `deleteCollection`.
         """
+        resources = action.contents
+        namespace = action.namespace
         failures: list[str] = []
 
         async def delete(resource: Resource) -> None:
             try:
-                await self._client.delete_collection_raw(
-                    resource, namespace, propagation="Background"
-                )
+                if resource in action.one_by_one:
+                    await self._delete_each(resource, namespace, action.one_by_one[resource])
+                else:
+                    await self._client.delete_collection_raw(
+                        resource, namespace, propagation="Background"
+                    )
             except errors.NotFound:  # the resource was just removed
                 return
             except errors.ApiError as error:
@@ -252,6 +258,12 @@ class Performer:
                     tasks.create_task(delete(resource))
         if failures:
             raise ContentsRemain(sorted(failures))
+
+    async def _delete_each(self, resource: Resource, namespace: str, names: Sequence[str]) -> None:
+        """Delete objects in turn, and stop at the first failure. Kubernetes: `deleteEachItem`."""
+        for name in names:
+            with suppress(errors.NotFound):
+                await self._client.delete_raw(resource, name, namespace, propagation="Background")
 
     async def _finalize(self, namespace: Namespace, record_write: RecordWrite) -> None:
         """Remove the `kubernetes` finalizer, unless the namespace was recreated.

@@ -191,9 +191,18 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             return _record_and_reply(call, written, payload)
 
     async def Delete(self, request: pb.DeleteRequest, context: Context) -> pb.ObjectReply:
-        """Delete an object."""
+        """Delete an object, also one of an aggregated API server."""
+        ref = request.ref
         body = request.options  # encoded DeleteOptions, which can ask for a dry run themselves
-        async with self.authorized(request.ref, "delete", context, body=body) as (call, target):
+        async with self._gated_call(ref, "delete", context, selection=None) as call:
+            try:
+                target = await self._resolve_target(call, ref, "delete", body)
+            except NotFound:
+                extension = await self._find_aggregated_server(ref.group, ref.version, call.user)
+                # Any of these names would address more than the one object that was authorized.
+                if extension is None or ref.name in ("", ".", "..") or ref.subresource:
+                    raise
+                return await self._forward_deletion(call, extension, request, pb.Selection())
             payload = payload_of(request.payload, target)
             written = await self._operations.delete(
                 target, body, dry_run=False, media_type=_delete_options_media_type(body, payload)
@@ -216,17 +225,14 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 extension = await self._find_aggregated_server(ref.group, ref.version, call.user)
                 if extension is None or ref.name or ref.subresource:
                     raise
-                path = rest_path(ref)
-                query = self._deletion_query(request, media_type)
-                await extension.fetch(f"{path}?{query}" if query else path, "DELETE")
-            else:
-                await self._operations.delete_collection(
-                    target,
-                    _selectors(request.selection),
-                    body,
-                    dry_run=False,
-                    media_type=media_type,
-                )
+                return await self._forward_deletion(call, extension, request, request.selection)
+            await self._operations.delete_collection(
+                target,
+                _selectors(request.selection),
+                body,
+                dry_run=False,
+                media_type=media_type,
+            )
             return _record_and_reply(call, Written(orjson.dumps(_SUCCESS_STATUS)), payload)
 
     async def RequestProgress(
@@ -341,16 +347,29 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             call.notes.warnings.append(warning)
         return Target(resource_type, ref.namespace, ref.name, ref.subresource, call.user)
 
-    def _deletion_query(self, request: pb.DeleteCollectionRequest, media_type: str) -> str:
+    async def _forward_deletion(
+        self,
+        call: Call,
+        extension: "Extension",
+        request: pb.DeleteRequest | pb.DeleteCollectionRequest,
+        selection: pb.Selection,
+    ) -> pb.ObjectReply:
+        """Send a DELETE to an aggregated API server, and reply with a Status. Raises ApiError."""
+        payload = payload_of(request.payload)
+        media_type = _delete_options_media_type(request.options, payload)
+        path = rest_path(request.ref)
+        query = self._deletion_query(request.options, selection, media_type)
+        await extension.fetch(f"{path}?{query}" if query else path, "DELETE")
+        return _record_and_reply(call, Written(orjson.dumps(_SUCCESS_STATUS)), payload)
+
+    def _deletion_query(self, body: bytes, selection: pb.Selection, media_type: str) -> str:
         """Return selectors and DeleteOptions as the query for an aggregated API server."""
-        options = self._operations.delete_options(
-            request.options, overrides=None, media_type=media_type
-        )
+        options = self._operations.delete_options(body, overrides=None, media_type=media_type)
         if options.get("preconditions"):
             raise BadRequest("preconditions are not supported for aggregated resources")
         query = {
-            "labelSelector": request.selection.label_selector,
-            "fieldSelector": request.selection.field_selector,
+            "labelSelector": selection.label_selector,
+            "fieldSelector": selection.field_selector,
             **{key: value for key, value in options.items() if key not in ("kind", "apiVersion")},
         }
         return urlencode({key: value for key, value in query.items() if value != ""}, doseq=True)

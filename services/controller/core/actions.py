@@ -6,6 +6,7 @@ of doing harm.
 """
 
 from collections.abc import Mapping
+from dataclasses import field
 from datetime import datetime
 from typing import Any, ClassVar, Protocol, TypeAlias
 
@@ -112,6 +113,8 @@ class DeleteContents:
 
     contents: tuple[Resource, ...]
     namespace: str
+    one_by_one: Mapping[Resource, tuple[str, ...]] = field(default_factory=dict)
+    """The object names of those `contents` that lack the verb `deletecollection`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
 from pybernetes.api.apps_v1 import Deployment
@@ -28,6 +29,7 @@ SERVER = """
 import http.server, json, os, ssl
 VERBS = ["list", "deletecollection"]
 NOTES = {"name": "notes", "kind": "Note", "namespaced": True, "verbs": VERBS}
+MEMOS = {"name": "memos", "kind": "Memo", "namespaced": True, "verbs": ["list", "delete"]}
 deleted = []
 class Answer(http.server.BaseHTTPRequestHandler):
     def do_DELETE(self):
@@ -39,7 +41,7 @@ class Answer(http.server.BaseHTTPRequestHandler):
         value["peer"] = self.connection.getpeercert()["subject"][-1][0][1]
         value["metadata"] = {"name": "one"}
         items = [] if any(each.startswith(self.path) for each in deleted) else [value]
-        self.answer({"items": items, "resources": [NOTES], "deleted": deleted})
+        self.answer({"items": items, "resources": [NOTES, MEMOS], "deleted": deleted})
     def answer(self, tree):
         body = json.dumps(tree).encode()
         self.send_response(200)
@@ -211,6 +213,18 @@ async def _delete_some_notes(cluster: Cluster, group: str) -> None:
         await ObjectsStub(channel).DeleteCollection(request)
 
 
+async def _check_delete_needs_one_object(cluster: Cluster, group: str) -> None:
+    """Check that the verb `delete` reaches neither a collection nor a subresource."""
+    pki = cluster.spec.pki
+    admin = TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
+    memos = {"group": group, "version": "v1beta1", "resource": "memos", "namespace": "default"}
+    async with dial(f"127.0.0.1:{cluster.spec.api_port}", admin) as channel:
+        for name, subresource in (("", ""), (".", ""), ("..", ""), ("one", "status")):
+            ref = pb.ResourceRef(**memos, name=name, subresource=subresource)
+            with pytest.raises(grpc.aio.AioRpcError, match="could not find the requested resource"):
+                await ObjectsStub(channel).Delete(pb.DeleteRequest(ref=ref))
+
+
 def test_aggregated_api_serves_its_group_and_receives_user_headers(
     cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -261,9 +275,12 @@ def test_aggregated_api_serves_its_group_and_receives_user_headers(
                 ["kubectl", *command.split()], env=environment, capture_output=True, check=True
             )
         # the namespaces of earlier tests may still be terminating
-        assert [each for each in json.loads(result.stdout)["deleted"] if "/doomed/" in each] == [
-            f"{notes_path}?propagationPolicy=Background"
+        deleted = [each for each in json.loads(result.stdout)["deleted"] if "/doomed/" in each]
+        assert sorted(deleted) == [
+            f"/apis/{group}/v1beta1/namespaces/doomed/memos/one?propagationPolicy=Background",
+            f"{notes_path}?propagationPolicy=Background",
         ]
+        asyncio.run(_check_delete_needs_one_object(cluster, group))
         asyncio.run(_delete_some_notes(cluster, group))
         result = subprocess.run(result.args, env=environment, capture_output=True, check=True)
         selected = f"/apis/{group}/v1beta1/namespaces/default/notes?labelSelector=a%3Db&dryRun=All"

@@ -8,6 +8,7 @@ Source: Kubernetes pkg/controller/namespace/deletion, status_condition_utils.go.
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import field
 from datetime import datetime, timedelta
 
 from msgspec import structs
@@ -51,6 +52,8 @@ class Observed:
     """Errors from listing resources, or from deleting them in the previous reconcile."""
     undiscovered: tuple[str, ...] = ()
     """Group versions, such as `example.com/v1`, whose aggregated discovery failed."""
+    one_by_one: Mapping[Resource, tuple[str, ...]] = field(default_factory=dict)
+    """The object names of those `contents` that lack the verb `deletecollection`."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -104,7 +107,10 @@ def _finalize(observed: Observed) -> Iterator[Action]:
 def _delete_and_recheck_now(
     observed: Observed, resources: tuple[Resource, ...]
 ) -> Iterator[Action]:
-    yield DeleteContents(resources, observed.namespace.metadata.name)
+    one_by_one = {
+        resource: names for resource, names in observed.one_by_one.items() if resource in resources
+    }
+    yield DeleteContents(resources, observed.namespace.metadata.name, one_by_one)
     yield RecheckAt(observed.now)  # immediate deletions may produce no event
 
 

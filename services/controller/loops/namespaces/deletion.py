@@ -54,7 +54,7 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
             failures += last_error.failures
         # Discovery includes APIServices if there is an aggregated API server, which may hold
         # objects of this namespace too.
-        aggregated = ExtensionObjects(objects={}, undiscovered=())
+        aggregated = ExtensionObjects(objects={}, one_by_one={}, undiscovered=())
         if any(entry.resource == API_SERVICES for entry in discovered):
             aggregated = await list_extension_objects(context.client, name)
         contents |= {
@@ -67,6 +67,7 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
             now=context.clock.now(),
             failures=failures,
             undiscovered=aggregated.undiscovered,
+            one_by_one=aggregated.one_by_one,
         )
 
     controller = context.controller(

@@ -1,6 +1,6 @@
 """Lists a namespace's objects on aggregated API servers, for the namespace's deletion."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from pybernetes.client.objects import ObjectsClient
@@ -11,7 +11,6 @@ from pybernetes.primitives.dataclass import dataclass
 API_SERVICES = Resource(
     "apiregistration.k8s.io", "v1", "APIService", "apiservices", namespaced=False
 )
-_REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +18,8 @@ class ExtensionObjects:
     """The objects that aggregated API servers hold."""
 
     objects: Mapping[Resource, list[Json]]
+    one_by_one: Mapping[Resource, tuple[str, ...]]
+    """The object names of the resources that lack the verb `deletecollection`."""
     undiscovered: tuple[str, ...]
     """Group versions, such as `example.com/v1`, whose server is unreachable."""
 
@@ -26,6 +27,7 @@ class ExtensionObjects:
 async def list_extension_objects(client: ObjectsClient, namespace: str) -> ExtensionObjects:
     """List a namespace's objects on the server of each APIService, in the preferred versions."""
     objects: dict[Resource, list[Json]] = {}
+    one_by_one: dict[Resource, tuple[str, ...]] = {}
     undiscovered = []
     visited: set[tuple[str, str]] = set()
     # An APIService without a `service` is served by the main API server itself.
@@ -40,7 +42,7 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
             resource_list = await client.ask(f"/apis/{group_version}")
             for entry in resource_list.get("resources") or ():
                 verbs = entry.get("verbs") or ()
-                if not entry.get("namespaced") or not _REQUIRED_VERBS.issubset(verbs):
+                if not entry.get("namespaced") or not _can_be_emptied(verbs):
                     continue
                 plural = entry["name"]
                 if (spec["group"], plural) in visited:
@@ -52,11 +54,21 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
                 object_list = await client.ask(
                     f"/apis/{group_version}/namespaces/{namespace}/{plural}"
                 )
-                if object_list.get("items"):
-                    objects[resource] = object_list["items"]
+                items = object_list.get("items")
+                if not items:
+                    continue
+                objects[resource] = items
+                if "deletecollection" not in verbs:
+                    one_by_one[resource] = tuple(item["metadata"].get("name", "") for item in items)
         except errors.ApiError:
             undiscovered.append(group_version)
-    return ExtensionObjects(objects, tuple(undiscovered))
+    return ExtensionObjects(
+        objects=objects, one_by_one=one_by_one, undiscovered=tuple(undiscovered)
+    )
+
+
+def _can_be_emptied(verbs: Collection[str]) -> bool:
+    return "list" in verbs and ("delete" in verbs or "deletecollection" in verbs)
 
 
 def _preference(api_service: Json) -> tuple[Any, ...]:

@@ -160,3 +160,42 @@ def test_a_namespace_waits_for_an_extension_api_server_and_its_objects(start):
     items.clear()
     cluster.wait(2)
     assert cluster.names(Namespace) == []
+
+
+def serve_aggregated_widgets(cluster, verbs):
+    """Register an extension API server with two Widgets; return the items that it lists."""
+    cluster.serve(APIService)
+    served = {"name": "widgets", "kind": "Widget", "namespaced": True, "verbs": verbs}
+    items = [{"metadata": {"name": name}} for name in ("gone", "web")]
+    cluster.api.objects.answers = {
+        "/apis/example.com/v1": {"resources": [served]},
+        "/apis/example.com/v1/namespaces/default/widgets": {"items": items},
+    }
+    spec = {"group": "example.com", "version": "v1", "service": {"name": "widgets"}}
+    cluster.put(APIService, "v1.example.com", spec=spec)
+    available = {"conditions": [{"type": "Available", "status": "True"}]}
+    cluster.edit(APIService, "v1.example.com", status=available)
+    cluster.put(Widget, "web")  # "gone" is deleted between the list and its own deletion
+    return items
+
+
+def test_aggregated_objects_are_deleted_one_by_one_without_deletecollection(start):
+    cluster = start("namespace")
+    items = serve_aggregated_widgets(cluster, verbs=["list", "delete"])
+    cluster.api.objects.fail("DeleteCollection", *[errors.MethodNotAllowed("no")] * 100)
+    cluster.api.objects.fail("Delete", *[errors.Forbidden("no")] * 12)
+    cluster.put(Namespace, "default", **TERMINATING)
+    assert "ContentDeletionFailed" in problems(cluster)
+    assert cluster.names(Widget) == ["web"]
+    cluster.wait(60)
+    assert cluster.names(Widget) == []
+    items.clear()
+    cluster.wait(2)
+    assert cluster.names(Namespace) == []
+
+
+def test_a_namespace_does_not_wait_for_read_only_aggregated_objects(start):
+    cluster = start("namespace")
+    serve_aggregated_widgets(cluster, verbs=["get", "list"])
+    cluster.put(Namespace, "default", **TERMINATING)
+    assert (cluster.names(Namespace), cluster.names(Widget)) == ([], ["web"])
