@@ -1,4 +1,4 @@
-"""Checks the host for namespaces, subordinate IDs, cgroups and lingering, as this user.
+"""Checks the host for namespaces, routing, subordinate IDs, cgroups and lingering, as this user.
 
 A check changes nothing. It returns a Restriction, which has a cause and a fix, or None if all is
 well. Subordinate IDs (/etc/subuid) let rootless containers have several users. Lingering lets a
@@ -13,9 +13,16 @@ from typing import Final
 
 from pybernetes.engine.host import restrictions
 from pybernetes.formats import subordinate_ids
-from pybernetes.linux import apparmor, users
+from pybernetes.linux import apparmor, fib_rules, users
+from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.rootless_network import failure as recorded_network_failure
-from pybernetes.machinery.host_restrictions import LIFTABLE, RESTART, THEN_RESTART, Restriction
+from pybernetes.machinery.host_restrictions import (
+    LIFTABLE,
+    RESTART,
+    THEN_RESTART,
+    UNPRIVILEGED_CONTAINER,
+    Restriction,
+)
 from pybernetes.services.nodeagent.cgroups import delegation
 
 from . import preflight, rootless, run_dir
@@ -33,6 +40,17 @@ _LOGIN_CGROUP: Final = re.compile(r"/user\.slice/user-(?P<uid>\d+)\.slice/(?P<un
 def namespace_restriction() -> Restriction | None:
     """Return why this user cannot create the namespaces for images, volumes and pod networks."""
     return restrictions.restriction(network=True)
+
+
+def routing_restriction() -> Restriction | None:
+    """Return why a node's own network could not route the node's pods."""
+    if os.statvfs("/proc/sys/net").f_flag & os.ST_RDONLY:
+        return UNPRIVILEGED_CONTAINER._replace(cause="/proc/sys/net is read-only")
+    with Netlink() as kernel:
+        if not fib_rules.list_rules(kernel):
+            fix = "use a kernel with CONFIG_IP_MULTIPLE_TABLES"
+            return Restriction("the kernel has no policy routing", fix)
+    return None
 
 
 def is_traced() -> bool:

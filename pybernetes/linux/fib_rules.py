@@ -15,6 +15,7 @@ RTM_GETRULE = 34
 
 # Attributes
 FRA_DST = 1
+FRA_SRC = 2
 FRA_IIFNAME = 3
 FRA_PRIORITY = 6
 FRA_TABLE = 15
@@ -35,7 +36,13 @@ def list_rules(kernel: Netlink) -> list[Mapping[int, bytes]]:
         return []  # a kernel without policy routing
 
 
-def rule_header(destination_bits: int, table: int = 0) -> bytes:
-    """Return the header of a rule that sends a destination prefix to a routing table."""
+def rule_header(destination_bits: int, table: int = 0, *, source_bits: int = 0) -> bytes:
+    """Return the header of a rule that sends packets with these prefixes to a routing table."""
     # A rule's header has the layout of a route's, with the action in place of the route's type.
-    return RouteHeader(prefix_bits=destination_bits, table=table, route_type=FR_ACT_TO_TBL).pack()
+    header = RouteHeader(
+        prefix_bits=destination_bits,
+        source_prefix_bits=source_bits,
+        table=table,
+        route_type=FR_ACT_TO_TBL,
+    )
+    return header.pack()

@@ -9,7 +9,6 @@ written once the network is complete, and its content tells that network from it
 """
 
 import errno
-import os
 import socket
 from contextlib import ExitStack
 from ipaddress import IPv4Address, IPv4Network
@@ -28,12 +27,6 @@ ID_SUFFIX: Final = ".id"
 NAMESPACE_SUFFIX: Final = ".netns"
 GONE_ERRNOS: Final = frozenset({errno.ENOENT, errno.EINVAL})
 """The errors for a namespace that is no longer mounted."""
-IPV4_SYSCTLS: Final = Path("/proc/sys/net/ipv4")
-
-
-def may_set_sysctls() -> bool:
-    """Return whether root can configure a node network. Containers may make sysctls read-only."""
-    return os.access(IPV4_SYSCTLS / "ip_early_demux", os.W_OK)
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,10 +121,9 @@ def _choose_node_networks(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _host_allows_node_networks(spec: ClusterSpec) -> bool:
-    from pybernetes.linux.node_networks import may_set_sysctls  # works only on Linux
+    from pybernetes.cluster import host_isolation  # works only on Linux
 
-    # A rootless cluster that cannot set sysctls gets no pod network at all.
-    return _runtime_of(spec) == "process" and (not spec.privileged or may_set_sysctls())
+    return _runtime_of(spec) == "process" and host_isolation.routing_restriction() is None
 
 
 def _runtime_of(spec: ClusterSpec) -> str:

@@ -14,7 +14,6 @@ from pybernetes.machinery.host_restrictions import (
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
     RESTART,
-    UNPRIVILEGED_CONTAINER,
     USE_FULL,
     USE_ROOT,
     Restriction,
@@ -73,7 +72,7 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
 
 def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     """Return why the nodes of a cluster with a pod network have no networks of their own."""
-    from pybernetes.linux.node_networks import may_set_sysctls
+    from pybernetes.cluster import host_isolation
 
     if spec.machine or spec.api_address != LOOPBACK:
         cause = "other machines can join this cluster"
@@ -81,9 +80,8 @@ def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     if spec.privileged and spec.runtime != "process":
         cause = "only the process runtime gives each node a network"
         return Restriction(cause, "pybernetes up --strict --runtime process --name other")
-    if spec.privileged and not may_set_sysctls():
-        return UNPRIVILEGED_CONTAINER._replace(cause="/proc/sys/net is read-only")
-    return Restriction("an earlier version has started this cluster", RESTART)
+    by_version = Restriction("an earlier version has started this cluster", RESTART)
+    return host_isolation.routing_restriction() or by_version
 
 
 def _why_no_namespaces(spec: ClusterSpec) -> Restriction:

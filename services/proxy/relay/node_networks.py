@@ -151,7 +151,7 @@ class NodeSockets:
         self._track_connections(node_ip, nftables)
 
     def _track_connections(self, node_ip: str, nftables: Nftables) -> None:
-        """Set up conntrack as kube-proxy does, where the kernel allows it. Raises OSError."""
+        """Turn conntrack on, with kube-proxy's timeout, if the kernel allows it. Raises OSError."""
         try:
             nftables.commit(firewall.conntrack_chain(TABLE))
             self.networks.extend_close_wait(node_ip)

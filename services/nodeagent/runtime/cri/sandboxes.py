@@ -147,7 +147,7 @@ class CriSandboxes:
             with network_namespace(await self._pid(sandbox_id), sandbox_id) as namespace:
                 attachment = bridges.Attachment(
                     namespace_path=namespace,
-                    pod_address=address,
+                    address=address,
                     gateway=IPv4Address(self._config.node_ip),
                     bridge=self._config.bridge,
                     interface=bridges.interface_of(pod.uid),

@@ -85,7 +85,7 @@ class DockerSandboxes:
         with network_namespace(await self._pid(container_id), container_id) as namespace:
             attachment = network.Attachment(
                 namespace_path=namespace,
-                pod_address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
+                address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                 gateway=IPv4Address(self._config.node_ip),
                 bridge=self._config.bridge,
                 interface=network.interface_of(pod.uid),

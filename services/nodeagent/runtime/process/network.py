@@ -7,9 +7,9 @@ bridge like a pod's, and the node's pods are attached to it (`node_routing.py`).
 A *rootless* cluster runs without root, in user and network namespaces of its own. Its nodes have
 addresses in 127/8, which Linux normally allows only on `lo`.
 
-MAC addresses are deterministic: the bridge's derives from its name and a pod's from its IP address,
-so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds; the runtime
-calls it in a thread.
+MAC addresses are deterministic: the bridge's derives from its name and a pod's or node's from its
+IP address, so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds;
+the runtime calls it in a thread.
 """
 
 import errno
@@ -34,6 +34,7 @@ from ...core.pods.sysctls import network_defaults
 from . import node_routing
 
 INTERFACE_PREFIX = "pyb"
+NO_BRIDGE = 0
 # Both prefixes are locally administered.
 BRIDGE_MAC_PREFIX = b"\x02"
 POD_MAC_PREFIX = b"\x0a\x58"
@@ -48,22 +49,22 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 
 
 class Attachment(NamedTuple):
-    """How one pod, or a node's own network, is attached to the bridge."""
+    """How the network namespace of a pod or a node is connected."""
 
     namespace_path: Path
-    pod_address: IPv4Interface
+    address: IPv4Interface
     gateway: IPv4Address
     bridge: str
     interface: str
-    """The outer end of the veth pair; the pod's end is eth0."""
+    """The outer end of the veth pair; the inner end is eth0."""
     machine_ip: str = ""
     """The host's address in a multi-machine cluster; otherwise empty."""
-    neighbors: IPv4Network | None = None
+    other_range: IPv4Network | None = None
     """In a rootless cluster, the bridge's other range: the nodes' for a pod, and the reverse."""
-    is_node: bool = False
-    """Whether the namespace is a node's, which routes, and does not get `default_sysctls`."""
+    pod_subnet: IPv4Network | None = None
+    """Only for a node: the range of the pods that it routes."""
     node_namespace: Path | None = None
-    """The namespace that gets `interface` and routes the pod; None if the bridge gets it."""
+    """Only for a pod that its node routes: the namespace that gets `interface`."""
 
 
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
@@ -147,7 +148,7 @@ def ports_of(bridge: str) -> list[str]:
 
 
 def create_namespace(attachment: Attachment) -> None:
-    """Create a network namespace that is attached to the bridge, and bind-mount it."""
+    """Create a network namespace, connect it, and bind-mount it."""
     attachment.namespace_path.touch()
     in_own_thread(_create, attachment)
 
@@ -159,7 +160,7 @@ def share_namespace(source: Path, path: Path) -> None:
 
 
 def join_namespace(attachment: Attachment) -> None:
-    """Attach an existing network namespace to the bridge.
+    """Connect an existing network namespace.
 
     The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
@@ -226,7 +227,7 @@ def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
     with _links_of(attachment.node_namespace) as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
-        if not attachment.is_node:
+        if attachment.pod_subnet is None:  # a node keeps the kernel's defaults
             set_default_sysctls()
         _connect(outside, attachment)
 
@@ -277,24 +278,33 @@ def _links_of(namespace: Path | None) -> Netlink:
 
 def _connect(outside: Netlink, attachment: Attachment) -> None:
     """Attach this thread's namespace to the bridge or to its node, where `outside` is."""
-    pod_address = attachment.pod_address
-    is_bridge_port = attachment.node_namespace is None
-    bridge_index = _index_of(outside, attachment.bridge) if is_bridge_port else 0
     machine_ip = attachment.machine_ip
     underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
+    is_routed = attachment.node_namespace is not None
+    bridge_index = NO_BRIDGE if is_routed else _index_of(outside, attachment.bridge)
     with attachment.namespace_path.open() as namespace:
-        mac = POD_MAC_PREFIX + pod_address.ip.packed
+        mac = POD_MAC_PREFIX + attachment.address.ip.packed
         outside.add_pair(attachment.interface, bridge_index, "eth0", mac, namespace.fileno())
     with Netlink() as inside:
         _configure_inside(inside, attachment, underlay_mtu)
+    if is_routed:
+        _start_routing(outside, attachment)
+    else:
+        _open_bridge_port(outside, attachment, bridge_index)
+
+
+def _start_routing(node: Netlink, attachment: Attachment) -> None:
+    node_address, *_ = node.addresses(_index_of(node, node_routing.UPLINK))
+    index = _index_of(node, attachment.interface)
+    node_routing.add_pod(node, index, node_address.ip, attachment.address.ip)
+
+
+def _open_bridge_port(outside: Netlink, attachment: Attachment, bridge_index: int) -> None:
     index = _index_of(outside, attachment.interface)
-    if not is_bridge_port:
-        node_routing.add_pod(outside, index, pod_address.ip)
-        return
-    if attachment.is_node:
+    if attachment.pod_subnet is not None:
         enable_hairpin(outside, index)
     # In a rootless cluster, the bridge has no address in the pod network, and so needs a route.
-    for cidr in filter(None, (pod_address.network, attachment.neighbors)):
+    for cidr in filter(None, (attachment.address.network, attachment.other_range)):
         if attachment.gateway not in cidr:
             outside.add_link_route(bridge_index, cidr)
     outside.set_up(index)
@@ -307,28 +317,28 @@ def _configure_inside(inside: Netlink, attachment: Attachment, underlay_mtu: int
     between the machines. So with an `underlay_mtu`, the pod's routes get a smaller MTU. The
     interface keeps its own, because a bridge silently drops frames that a port cannot receive.
     """
-    pod_address = attachment.pod_address
+    address = attachment.address
     gateway = attachment.gateway
-    neighbors = attachment.neighbors
+    other_range = attachment.other_range
     inside.set_up(_index_of(inside, "lo"))
     if gateway.is_loopback:  # the cluster is rootless
         route_loopback_addresses(inside)
     index = _index_of(inside, "eth0")
-    inside.add_address(index, pod_address)
+    inside.add_address(index, address)
     inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
     inside.set_up(index)
-    if gateway not in pod_address.network:  # as in a rootless cluster
+    if gateway not in address.network:  # as in a rootless cluster
         inside.add_link_route(index, IPv4Network(gateway))
-    if neighbors is not None and neighbors != pod_address.network:
-        inside.add_link_route(index, neighbors)
+    if other_range is not None and other_range != address.network:
+        inside.add_link_route(index, other_range)
     # Packets to pods must leave room for VXLAN's headers, unless the underlay is large enough for
     # both. Other packets only have to fit the underlay.
     if underlay_mtu and underlay_mtu < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
-        inside.limit_network_mtu(index, pod_address.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
+        inside.limit_network_mtu(index, address.network, underlay_mtu - VXLAN_OVERHEAD_BYTES)
     route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
     inside.add_default_route(gateway, route_mtu)
-    if attachment.is_node:
-        node_routing.become_router(inside, index, pod_address.ip)
+    if attachment.pod_subnet is not None:
+        node_routing.become_router(inside, index, address.ip, attachment.pod_subnet)
 
 
 def _bridge_mac(name: str) -> bytes:

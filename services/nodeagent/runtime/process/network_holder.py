@@ -130,15 +130,16 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
             network.remove_namespace(Path(path), interface, node_namespace)  # any earlier attempt
-            neighbors = request.get("neighbors")
+            other_range = request.get("neighbors")
+            pod_subnet = request.get("pod_subnet")
             attachment = network.Attachment(
                 namespace_path=Path(path),
-                pod_address=IPv4Interface(address),
+                address=IPv4Interface(address),
                 gateway=IPv4Address(request["gateway"]),
                 bridge=bridge,
                 interface=interface,
-                neighbors=IPv4Network(neighbors) if neighbors else None,
-                is_node=request.get("is_node", False),
+                other_range=IPv4Network(other_range) if other_range else None,
+                pod_subnet=IPv4Network(pod_subnet) if pod_subnet else None,
                 node_namespace=node_namespace,
             )
             network.create_namespace(attachment)

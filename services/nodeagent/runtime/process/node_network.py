@@ -27,6 +27,8 @@ class NodeNetwork:
 
     def __init__(self, config: Config, holder: RootlessNetwork | None) -> None:
         assert config.node_networks is not None
+        self.id = ""
+        """What tells the network from its predecessors; known after `ensure`."""
         self._config = config
         self._holder = holder
         self._networks = NodeNetworks(config.node_networks, IPv4Address(config.gateway_ip), holder)
@@ -41,14 +43,11 @@ class NodeNetwork:
         can_create = holder is not None or not config.is_rootless
         return cls(config, holder) if config.node_networks and can_create else None
 
-    def ensure(self) -> str:
-        """Create the bridge and the node's network, unless they are intact. Raises OSError.
-
-        Return the network's ID.
-        """
+    def ensure(self) -> None:
+        """Create the bridge and the node's network, unless they are intact. Raises OSError."""
         with self._bridge_lock(fcntl.LOCK_SH):
             self._ensure()
-        return self._id_file.read_text()
+        self.id = self._id_file.read_text()
 
     def _ensure(self) -> None:
         config = self._config
@@ -62,11 +61,11 @@ class NodeNetwork:
             network.remove_namespace(self.namespace_file, self._interface)
             attachment = network.Attachment(
                 namespace_path=self.namespace_file,
-                pod_address=address,
+                address=address,
                 gateway=self._gateway.ip,
                 bridge=config.bridge,
                 interface=self._interface,
-                is_node=True,
+                pod_subnet=IPv4Network(config.pod_cidr),
             )
             network.create_namespace(attachment)
         else:
@@ -77,7 +76,7 @@ class NodeNetwork:
                 gateway=config.gateway_ip,
                 interface=self._interface,
                 neighbors=str(self._holder.pods),
-                is_node=True,
+                pod_subnet=config.pod_cidr,
             )
         replace_file(self._id_file, SystemIds().uid().encode(), fsync=False)
 

@@ -7,32 +7,44 @@ A pod's veth pair ends in its node's namespace, and only the node is a port of t
 The node answers ARP requests on either side for the addresses on the other, so neither the pods
 nor the host need a route for it.
 
-NetworkPolicies, node faults and the proxy's SNAT act on the bridge, so every packet must cross it,
-also between two ends on one node. The node therefore delivers only what arrives from the bridge:
+NetworkPolicies, node faults and the proxy's SNAT act on the bridge. So a packet from or to a pod
+must cross the bridge, even if its other end is on the same node. These rules see to that:
 
-    ip rule add iif lo lookup local      # these two replace the kernel's rule for the local table
-    ip rule add iif eth0 lookup local
-    ip rule add iif eth0 lookup POD_TABLE
+    iif lo    lookup local
+    iif eth0  lookup local
+    iif eth0  to SUBNET  lookup POD_TABLE    # only what comes from the bridge reaches a pod
+    from SUBNET  lookup main                 # what a pod sends leaves through eth0
+    lookup local                             # the kernel's rule, moved behind the others
 
-Anything else leaves through eth0. If it is for the node itself or one of its pods, it has the
-node's MAC address, and the bridge's port sends it back (hairpin mode).
+A packet for the node itself or one of its pods then leaves with the node's own MAC address, and the
+bridge's port sends it back (hairpin mode).
 
 Everything here blocks for microseconds, and raises OSError.
 """
 
 import socket
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from pathlib import Path
 from typing import Final
 
 from pybernetes.linux import fib_rules, neighbors, netlink
-from pybernetes.linux.netlink import Netlink, RouteHeader, attribute, number_attribute
-from pybernetes.linux.node_networks import IPV4_SYSCTLS
+from pybernetes.linux.netlink import (
+    RT_TABLE_LOCAL,
+    RT_TABLE_MAIN,
+    Netlink,
+    RouteHeader,
+    attribute,
+    number_attribute,
+)
 
 UPLINK: Final = "eth0"
-POD_TABLE: Final = 100
-"""The routing table that has a route to each of the node's pods."""
+POD_TABLE: Final = 251
+"""The routing table with a route to each of the node's pods. Network add-ons use lower numbers."""
+ANYWHERE: Final = IPv4Network("0.0.0.0/0")
 RTN_BLACKHOLE: Final = 6
 SYSCTLS: Final = {
+    # A new namespace inherits these three from the host. If `all` is on already, writing it does
+    # not change the others.
     "conf/all/forwarding": "1",
     "conf/default/forwarding": "1",
     f"conf/{UPLINK}/forwarding": "1",
@@ -42,28 +54,35 @@ SYSCTLS: Final = {
 }
 
 
-def become_router(node: Netlink, uplink_index: int, node_ip: IPv4Address) -> None:
-    """Prepare this thread's namespace, that of a new node, for `add_pod`."""
+def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4Network) -> None:
+    """Prepare this thread's namespace, that of a new node, for pods with IPs in `subnet`."""
     for name, value in SYSCTLS.items():
-        (IPV4_SYSCTLS / name).write_text(value)
-    neighbors.remove_proxy_delay(node, uplink_index)
+        Path("/proc/sys/net/ipv4", name).write_text(value)
+    neighbors.remove_proxy_delay(node, uplink)
     # The node would not answer its own ARP request for its own address.
-    itself = neighbors.Entry(node_ip.packed, node.hardware_address(uplink_index))
-    neighbors.add(node, socket.AF_INET, uplink_index, itself)
+    itself = neighbors.Entry(node_ip.packed, node.hardware_address(uplink))
+    neighbors.add(node, socket.AF_INET, uplink, itself)
     # Packets for a pod that is gone must not return to the bridge.
     no_pod = RouteHeader(table=POD_TABLE, protocol=netlink.RTPROT_STATIC, route_type=RTN_BLACKHOLE)
     node.change(netlink.RTM_NEWROUTE, netlink.CREATE_EXCLUSIVE, no_pod.pack())
-    rules = (("lo", netlink.RT_TABLE_LOCAL), (UPLINK, netlink.RT_TABLE_LOCAL), (UPLINK, POD_TABLE))
-    for priority, (interface, table) in enumerate(rules, start=1):
-        rule = _rule(priority, table) + attribute(fib_rules.FRA_IIFNAME, interface.encode() + b"\0")
-        node.change(fib_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, rule)
-    node.change(fib_rules.RTM_DELRULE, 0, _rule(0, netlink.RT_TABLE_LOCAL))
+    node.change(fib_rules.RTM_DELRULE, 0, _rule(RT_TABLE_LOCAL))
+    rules_in_order = (
+        _rule(RT_TABLE_LOCAL, interface="lo"),
+        _rule(RT_TABLE_LOCAL, interface=UPLINK),
+        _rule(POD_TABLE, interface=UPLINK, destination=subnet),
+        _rule(RT_TABLE_MAIN, source=subnet),
+        _rule(RT_TABLE_LOCAL),
+    )
+    for rule in rules_in_order:
+        node.change(fib_rules.RTM_NEWRULE, netlink.NLM_F_CREATE, rule)
 
 
-def add_pod(node: Netlink, index: int, pod_ip: IPv4Address) -> None:
+def add_pod(node: Netlink, index: int, node_ip: IPv4Address, pod_ip: IPv4Address) -> None:
     """Bring up the node's end of a pod's veth pair, and route the pod's packets through it."""
     neighbors.remove_proxy_delay(node, index)
     node.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
+    # iptables' REDIRECT needs an address on the link through which a packet has arrived.
+    node.add_address(index, IPv4Interface(node_ip))
     node.set_up(index)
     header = RouteHeader(
         prefix_bits=pod_ip.max_prefixlen,
@@ -76,6 +95,18 @@ def add_pod(node: Netlink, index: int, pod_ip: IPv4Address) -> None:
     node.change(netlink.RTM_NEWROUTE, netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE, route)
 
 
-def _rule(priority: int, table: int) -> bytes:
-    header = fib_rules.rule_header(destination_bits=0, table=table)
-    return header + number_attribute(fib_rules.FRA_PRIORITY, priority)
+def _rule(
+    table: int,
+    *,
+    interface: str = "",
+    source: IPv4Network = ANYWHERE,
+    destination: IPv4Network = ANYWHERE,
+) -> bytes:
+    """Encode a rule with priority 0, so that no rule of a DaemonSet can come before it."""
+    rule = fib_rules.rule_header(destination.prefixlen, table, source_bits=source.prefixlen)
+    rule += number_attribute(fib_rules.FRA_PRIORITY, 0)
+    rule += attribute(fib_rules.FRA_SRC, source.network_address.packed)
+    rule += attribute(fib_rules.FRA_DST, destination.network_address.packed)
+    if interface:
+        rule += attribute(fib_rules.FRA_IIFNAME, interface.encode() + b"\0")
+    return rule

@@ -41,14 +41,13 @@ class PodNamespaces:
         self._may_mount = self._is_root or user_namespace.is_inside()
         self._network_lock = asyncio.Lock()
         self.node_network = NodeNetwork.find(config, holder)
-        self._node_network_id = ""
         self._node_namespace = self.node_network.namespace_file if self.node_network else None
 
     async def connect_node(self) -> None:
         """Give the node its address, on the bridge or in its own network. Raises OSError."""
         config = self._config
         if self.node_network is not None:
-            self._node_network_id = await in_thread(self.node_network.ensure)
+            await in_thread(self.node_network.ensure)
         elif self._is_root:
             address = network.with_prefix_of(config.node_ip, config.cluster_cidr)
             await in_thread(network.ensure_bridge, config.bridge, address)
@@ -57,8 +56,10 @@ class PodNamespaces:
 
     def is_detached(self, files: PodFiles) -> bool:
         """Return whether a pod's sandbox belongs to a node network that has been replaced."""
-        sandbox = files.sandbox() if self.node_network else None
-        return sandbox is not None and sandbox.get("node_network_id") != self._node_network_id
+        if self.node_network is None:
+            return False
+        sandbox = files.sandbox()
+        return sandbox is not None and sandbox.get("node_network_id") != self.node_network.id
 
     async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
         """Create a pod's namespaces, replacing any old ones. Raises StartError.
@@ -92,7 +93,7 @@ class PodNamespaces:
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
         if self.node_network is not None:
-            record["node_network_id"] = self._node_network_id
+            record["node_network_id"] = self.node_network.id
         if pod.share_processes and self._may_mount and not pod.host_pid:
             # A pause process holds the shared PID namespace. `finish` defers cancellation until the
             # call has completed.
@@ -118,7 +119,7 @@ class PodNamespaces:
             connect = network.create_namespace if pod.host_users else network.join_namespace
             attachment = network.Attachment(
                 namespace_path=files.netns,
-                pod_address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
+                address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                 gateway=IPv4Address(self._config.pod_gateway),
                 bridge=self._config.bridge,
                 interface=interface,

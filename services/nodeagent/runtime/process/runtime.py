@@ -141,8 +141,8 @@ class ProcessRuntime(ContainerRuntime):
             await kill_unfinished(self._pods_dir, _pause_pids)
         for uid in await self.pods():
             files = PodFiles(self._pods_dir / uid)
-            if self._namespaces.is_detached(files):  # the pod then gets a new sandbox
-                await self.release_network(uid)
+            if self._namespaces.is_detached(files):
+                await self.release_network(uid)  # `create_sandbox` later kills the containers
             for run in files.all_runs():
                 self._exits.watch(uid, run)
             await self._relock_volume_layers(uid)

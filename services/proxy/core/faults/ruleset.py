@@ -1,7 +1,7 @@
 """The nftables table that drops the packets between sides that are cut.
 
-It is of the `bridge` family, and sees every packet that enters or leaves a pod with the addresses
-that the pod sees. So it needs no conntrack, and a local sender gets no error. ARP passes.
+It is of the `bridge` family, and sees every packet that enters or leaves a pod, untouched by the
+host's NAT. So it needs no conntrack, and a local sender gets no error. ARP passes.
 
 One end of such a packet is always in a node's network. The rules go through four steps:
 

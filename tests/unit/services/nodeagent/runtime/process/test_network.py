@@ -37,7 +37,7 @@ def pods(tmp_path: Path) -> Iterator[list[Path]]:
 def make(path: Path, address: str) -> None:
     attachment = network.Attachment(
         namespace_path=path,
-        pod_address=IPv4Interface(f"{address}/16"),
+        address=IPv4Interface(f"{address}/16"),
         gateway=NODE.ip,
         bridge=BRIDGE,
         interface=path.name,

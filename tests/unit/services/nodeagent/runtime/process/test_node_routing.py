@@ -42,11 +42,11 @@ class Lab:
         """Add a pod to a node; without `node`, add a node."""
         attachment = network.Attachment(
             namespace_path=self._directory / ip,
-            pod_address=IPv4Interface(f"{ip}/16"),
+            address=IPv4Interface(f"{ip}/16"),
             gateway=GATEWAY.ip,
             bridge=BRIDGE,
             interface=ip,
-            is_node=not node,
+            pod_subnet=None if node else IPv4Interface(f"{ip}/24").network,
             node_namespace=self._directory / node if node else None,
         )
         self._cleanup.callback(self.remove, ip, node)
@@ -109,9 +109,8 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
 
 
 def chain(family: str, kind: str, hook: str, rule: str) -> str:
-    return (
-        f"table {family} test {{\n chain test {{ type {kind} hook {hook} priority 0; {rule}; }}\n}}"
-    )
+    body = f"type {kind} hook {hook} priority 0; {rule};"
+    return f"table {family} test {{\n chain {hook} {{ {body} }}\n}}"
 
 
 def test_all_ends_reach_each_other_with_their_own_addresses(lab: Lab):
@@ -144,6 +143,40 @@ def test_a_node_can_block_its_pod(lab: Lab, server: str):
 def test_a_node_can_redirect_its_pod(lab: Lab, server: str):
     lab.nft(NODE, chain("ip", "nat", "prerouting", f"ip daddr 192.0.2.1 dnat to {server}"))
     assert lab.connect(POD, server, via="192.0.2.1") == POD
+
+
+@pytest.mark.needs("nft")
+def test_a_node_can_redirect_its_pod_to_itself_without_knowing_its_address(lab: Lab):
+    lab.nft(NODE, chain("ip", "nat", "prerouting", "ip daddr 192.0.2.1 redirect"))
+    assert lab.connect(POD, NODE, via="192.0.2.1") == POD
+
+
+@pytest.mark.needs("nft")
+def test_a_node_can_pass_connections_on_to_another_nodes_pod(lab: Lab):
+    lab.nft(NODE, chain("ip", "nat", "prerouting", f"ip saddr {HOST} dnat to {FAR_POD}"))
+    lab.nft(NODE, chain("ip", "nat", "postrouting", "masquerade"))
+    assert lab.connect(HOST, FAR_POD, via=NODE) == NODE
+
+
+@pytest.mark.needs("nft")
+def test_a_bridge_that_is_added_to_a_node_works(lab: Lab, tmp_path: Path):
+    """Docker does that in a hostNetwork pod."""
+    inner = IPv4Interface("172.17.0.2/16")
+    gateway = IPv4Interface("172.17.0.1/16")
+    path = tmp_path / str(inner.ip)
+
+    def add_container() -> None:
+        network.ensure_bridge("docker0", gateway, is_on_host=False)
+        network.create_namespace(network.Attachment(path, inner, gateway.ip, "docker0", "veth"))
+
+    network.in_namespaces([tmp_path / NODE], add_container)
+    try:
+        lab.nft(NODE, chain("ip", "nat", "postrouting", f"ip saddr {inner.ip} masquerade"))
+        assert lab.connect(str(inner.ip), NODE) == str(inner.ip)
+        for server in (HOST, POD, FAR_POD):
+            assert lab.connect(str(inner.ip), server) == NODE
+    finally:
+        network.remove_namespace(path, interface="")
 
 
 @pytest.mark.needs("nft")
