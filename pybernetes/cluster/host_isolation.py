@@ -44,12 +44,18 @@ def namespace_restriction() -> Restriction | None:
 
 def routing_restriction() -> Restriction | None:
     """Return why a node's own network could not route the node's pods."""
-    if os.statvfs("/proc/sys/net").f_flag & os.ST_RDONLY:
+    try:
+        is_read_only = os.statvfs("/proc/sys/net").f_flag & os.ST_RDONLY
+        with Netlink() as kernel:
+            has_policy_routing = bool(fib_rules.list_rules(kernel))
+    except OSError as error:  # as in gVisor
+        cause = f"the kernel's network settings cannot be read: {error.strerror}"
+        return Restriction(cause, "run Pybernetes outside any sandbox")
+    if is_read_only:
         return UNPRIVILEGED_CONTAINER._replace(cause="/proc/sys/net is read-only")
-    with Netlink() as kernel:
-        if not fib_rules.list_rules(kernel):
-            fix = "use a kernel with CONFIG_IP_MULTIPLE_TABLES"
-            return Restriction("the kernel has no policy routing", fix)
+    if not has_policy_routing:
+        fix = "use a kernel with CONFIG_IP_MULTIPLE_TABLES"
+        return Restriction("the kernel has no policy routing", fix)
     return None
 
 
