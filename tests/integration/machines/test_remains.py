@@ -257,7 +257,13 @@ def test_a_cluster_with_the_same_path_in_another_namespace_stays(machine, home, 
     twin.run("pybernetes", "up", PROCESS, "--images=never", "--rootless-network=isolated")
     twin.start_pods(pod())
     cluster = Cluster(machine, twin.data_dir, user)
-    mounts = twin.run("cat", "/proc/self/mountinfo")
+
+    def mounts() -> list[str]:
+        """Leave out the copies of the host's mounts, which end when other tests remove them."""
+        lines = twin.run("cat", "/proc/self/mountinfo").splitlines()
+        return [line for line in lines if str(home) in line]
+
+    before = mounts()
 
     assert (cluster.remains("data_directories"), cluster.remains("find")) == ([], [])
     (supervisor,) = machine.run("pgrep", "-f", "^pybernetes supervise").split()
@@ -266,7 +272,7 @@ def test_a_cluster_with_the_same_path_in_another_namespace_stays(machine, home, 
     cluster.remains("remove")
 
     assert twin.run("kubectl", "exec", "pod-0", "--", "echo", "alive") == "alive\n"
-    assert twin.run("cat", "/proc/self/mountinfo") == mounts
+    assert mounts() == before
 
 
 def test_a_cluster_that_has_taken_over_the_ranges_keeps_its_rules(machine, home):

@@ -5,9 +5,10 @@ from ipaddress import IPv4Network
 
 import pytest
 
+from pybernetes.linux.fib_rules import RTM_GETRULE
 from pybernetes.linux.netlink import Netlink
 from pybernetes.services.proxy.core.table import Front
-from pybernetes.services.proxy.network.port_rules import RTM_GETRULE, RULES_MAX, PortRules
+from pybernetes.services.proxy.network.port_rules import RULES_MAX, PortRules
 from tests.support.own_network import own_network
 
 OWN_SERVICES = IPv4Network("10.96.0.0/16")
