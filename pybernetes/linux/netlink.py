@@ -82,6 +82,7 @@ RT_SCOPE_HOST = 254
 RTN_UNICAST = 1
 RTN_LOCAL = 2
 RTN_BROADCAST = 3
+RTN_BLACKHOLE = 6
 RTN_THROW = 9
 NO_OWNER: Final = 0
 PREFIX_BITS_MIN: Final = 8
@@ -179,7 +180,7 @@ class Netlink:
         """Return a link's IFINFOMSG fields from one request, as it may be deleted at any time."""
         try:
             (response,) = self._request(
-                RTM_GETLINK, 0, _link_header() + _text_attribute(IFLA_IFNAME, name)
+                RTM_GETLINK, 0, _link_header() + text_attribute(IFLA_IFNAME, name)
             )
         except OSError as error:
             if error.errno != errno.ENODEV:
@@ -218,7 +219,7 @@ class Netlink:
         self, name: str, hardware_address: bytes, kind: str, settings: Mapping[int, bytes]
     ) -> None:
         """Create a link of any kind, with its `link_settings`. Raises FileExistsError."""
-        body = _text_attribute(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
+        body = text_attribute(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         data = b"".join(attribute(number, value) for number, value in settings.items())
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, _link_header() + body + _link_info(kind, data))
 
@@ -230,15 +231,15 @@ class Netlink:
     def add_pair(
         self, name: str, bridge: int, peer: str, hardware_address: bytes, namespace: int
     ) -> None:
-        """Create a veth pair from a bridge into the network namespace with this descriptor.
+        """Create a veth pair into the network namespace with this descriptor. Neither end is up.
 
-        `name` is the interface on the bridge, or on none for 0, and `peer` the one inside. Neither
-        is up yet. Raises FileExistsError.
+        `peer` is the end inside. `name` is the end here, and becomes a port of `bridge` unless that
+        is 0. Raises FileExistsError.
         """
-        inside = _link_header() + _text_attribute(IFLA_IFNAME, peer)
+        inside = _link_header() + text_attribute(IFLA_IFNAME, peer)
         inside += attribute(IFLA_ADDRESS, hardware_address)
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
-        outside = _link_header() + _text_attribute(IFLA_IFNAME, name)
+        outside = _link_header() + text_attribute(IFLA_IFNAME, name)
         outside += number_attribute(IFLA_MASTER, bridge)
         veth = _link_info("veth", attribute(VETH_INFO_PEER, inside))
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, outside + veth)
@@ -294,11 +295,11 @@ class Netlink:
         body = _route_to(network, header) + _mtu_attribute(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
-    def add_link_route(self, index: int, network: IPv4Network) -> None:
+    def add_link_route(self, index: int, network: IPv4Network, table: int = RT_TABLE_MAIN) -> None:
         """Route a network to a link that has no address in it. Idempotent."""
-        body = _route_to(network, RouteHeader(protocol=RTPROT_STATIC, scope=RT_SCOPE_LINK))
-        flags = NLM_F_CREATE | NLM_F_REPLACE
-        self.change(RTM_NEWROUTE, flags, body + number_attribute(RTA_OIF, index))
+        header = RouteHeader(table=table, protocol=RTPROT_STATIC, scope=RT_SCOPE_LINK)
+        body = _route_to(network, header) + number_attribute(RTA_OIF, index)
+        self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
 
     def add_route(self, network: IPv4Network, hop: NextHop, owner: int = NO_OWNER) -> None:
         """Add or replace a route to a network through a gateway. `routes` lists it.
@@ -445,7 +446,8 @@ def attribute(type_id: int, value: bytes) -> bytes:
     return RTATTR.pack(size, type_id) + value + bytes(_align_up(size) - size)
 
 
-def _text_attribute(type_id: int, value: str) -> bytes:
+def text_attribute(type_id: int, value: str) -> bytes:
+    """Return an attribute that holds a name."""
     return attribute(type_id, value.encode() + b"\0")
 
 
@@ -461,7 +463,7 @@ def _link_header(index: int = 0, *, is_up: bool = False) -> bytes:
 
 def _link_info(link_kind: str, data: bytes = b"") -> bytes:
     info_data = attribute(IFLA_INFO_DATA, data) if data else b""
-    return attribute(IFLA_LINKINFO, _text_attribute(IFLA_INFO_KIND, link_kind) + info_data)
+    return attribute(IFLA_LINKINFO, text_attribute(IFLA_INFO_KIND, link_kind) + info_data)
 
 
 def _table_for(owner: int) -> int:

@@ -80,8 +80,9 @@ def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     if spec.privileged and spec.runtime != "process":
         cause = "only the process runtime gives each node a network"
         return Restriction(cause, "pybernetes up --strict --runtime process --name other")
-    by_version = Restriction("an earlier version has started this cluster", RESTART)
-    return host_isolation.routing_restriction() or by_version
+    if no_routing := host_isolation.routing_restriction():
+        return no_routing
+    return Restriction("an earlier version has started this cluster", RESTART)
 
 
 def _why_no_namespaces(spec: ClusterSpec) -> Restriction:

@@ -65,7 +65,7 @@ class PolicyGate:
         self._runtime = runtime
         self._client = client
         self._table_name = policy_table.name(IPv4Network(config.cluster_cidr))
-        self._table_query = _text_attribute(NFTA_TABLE_NAME, self._table_name)
+        self._table_query = netlink.text_attribute(NFTA_TABLE_NAME, self._table_name)
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that says whether policies are enforced, or why not.
@@ -191,13 +191,9 @@ def _pod_query(table_name: str, ip: str, uid: str) -> bytes:
     key = _nested_attribute(NFTA_SET_ELEM_KEY, value)
     element = _nested_attribute(NFTA_LIST_ELEM, key)
     elements = _nested_attribute(NFTA_SET_ELEM_LIST_ELEMENTS, element)
-    table = _text_attribute(NFTA_SET_ELEM_LIST_TABLE, table_name)
-    pod_set = _text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS)
+    table = netlink.text_attribute(NFTA_SET_ELEM_LIST_TABLE, table_name)
+    pod_set = netlink.text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS)
     return table + pod_set + elements
-
-
-def _text_attribute(kind: int, text: str) -> bytes:
-    return netlink.attribute(kind, text.encode() + b"\0")
 
 
 def _nested_attribute(kind: int, content: bytes) -> bytes:

@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from pybernetes.linux import mounting, namespaces
 from pybernetes.linux.links import all_links, enable_hairpin
@@ -32,6 +32,8 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 from . import node_routing
+
+T = TypeVar("T")
 
 INTERFACE_PREFIX = "pyb"
 NO_BRIDGE = 0
@@ -65,6 +67,11 @@ class Attachment(NamedTuple):
     """Only for a node: the range of the pods that it routes."""
     node_namespace: Path | None = None
     """Only for a pod that its node routes: the namespace that gets `interface`."""
+
+    @property
+    def is_node(self) -> bool:
+        """Whether the namespace is a node's."""
+        return self.pod_subnet is not None
 
 
 def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
@@ -186,7 +193,7 @@ def set_default_sysctls() -> None:
 def leave_namespace(interface: str, node_namespace: Path | None = None) -> None:
     """Undo `join_namespace`, even a partial one."""
     try:
-        links = _links_of(node_namespace)
+        links = _netlink_in(node_namespace)
     except OSError as error:
         if error.errno in GONE_ERRNOS:  # the link has ended with the node's namespace
             return
@@ -225,9 +232,9 @@ def remove_namespace(path: Path, interface: str, node_namespace: Path | None = N
 
 def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
-    with _links_of(attachment.node_namespace) as outside:
+    with _netlink_in(attachment.node_namespace) as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
-        if attachment.pod_subnet is None:  # a node keeps the kernel's defaults
+        if not attachment.is_node:
             set_default_sysctls()
         _connect(outside, attachment)
 
@@ -242,15 +249,15 @@ def unshare_to(path: Path, kind: int, name: str) -> None:
     in_own_thread(_unshare, path, kind, name)
 
 
-def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
-    """Call `work` inside the namespaces at `paths`, propagating its OSError."""
+def in_namespaces(paths: Sequence[Path], work: Callable[[], T]) -> T:
+    """Call `work` inside the namespaces at `paths`, propagating its result or OSError."""
 
-    def enter() -> None:
+    def enter() -> T:
         for path in paths:
             namespaces.enter(path)
-        work()
+        return work()
 
-    in_own_thread(enter)
+    return in_own_thread(enter)
 
 
 def _unshare(path: Path, kind: int, name: str) -> None:
@@ -261,19 +268,14 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 
 def _join(attachment: Attachment) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
-    with _links_of(attachment.node_namespace) as outside:
+    with _netlink_in(attachment.node_namespace) as outside:
         namespaces.enter(attachment.namespace_path)
         _connect(outside, attachment)
 
 
-def _links_of(namespace: Path | None) -> Netlink:
+def _netlink_in(namespace: Path | None) -> Netlink:
     """Return a netlink client in a network namespace; for None, in this thread's."""
-
-    def enter_and_open(path: Path) -> Netlink:
-        namespaces.enter(path)
-        return Netlink()
-
-    return Netlink() if namespace is None else in_own_thread(enter_and_open, namespace)
+    return Netlink() if namespace is None else in_namespaces([namespace], Netlink)
 
 
 def _connect(outside: Netlink, attachment: Attachment) -> None:
@@ -301,7 +303,7 @@ def _start_routing(node: Netlink, attachment: Attachment) -> None:
 
 def _open_bridge_port(outside: Netlink, attachment: Attachment, bridge_index: int) -> None:
     index = _index_of(outside, attachment.interface)
-    if attachment.pod_subnet is not None:
+    if attachment.is_node:
         enable_hairpin(outside, index)
     # In a rootless cluster, the bridge has no address in the pod network, and so needs a route.
     for cidr in filter(None, (attachment.address.network, attachment.other_range)):

@@ -129,7 +129,8 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
         case {"verb": "remove_node", "address": address}:
             network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
-            network.remove_namespace(Path(path), interface, node_namespace)  # any earlier attempt
+            # Clear any earlier attempt.
+            network.remove_namespace(Path(path), interface, node_namespace)
             other_range = request.get("neighbors")
             pod_subnet = request.get("pod_subnet")
             attachment = network.Attachment(

@@ -31,17 +31,18 @@ from pybernetes.linux import fib_rules, neighbors, netlink
 from pybernetes.linux.netlink import (
     RT_TABLE_LOCAL,
     RT_TABLE_MAIN,
+    RTN_BLACKHOLE,
     Netlink,
     RouteHeader,
     attribute,
     number_attribute,
+    text_attribute,
 )
 
 UPLINK: Final = "eth0"
 POD_TABLE: Final = 251
 """The routing table with a route to each of the node's pods. Network add-ons use lower numbers."""
 ANYWHERE: Final = IPv4Network("0.0.0.0/0")
-RTN_BLACKHOLE: Final = 6
 SYSCTLS: Final = {
     # A new namespace inherits these three from the host. If `all` is on already, writing it does
     # not change the others.
@@ -84,15 +85,7 @@ def add_pod(node: Netlink, index: int, node_ip: IPv4Address, pod_ip: IPv4Address
     # iptables' REDIRECT needs an address on the link through which a packet has arrived.
     node.add_address(index, IPv4Interface(node_ip))
     node.set_up(index)
-    header = RouteHeader(
-        prefix_bits=pod_ip.max_prefixlen,
-        table=POD_TABLE,
-        protocol=netlink.RTPROT_STATIC,
-        scope=netlink.RT_SCOPE_LINK,
-    )
-    route = header.pack() + attribute(netlink.RTA_DST, pod_ip.packed)
-    route += number_attribute(netlink.RTA_OIF, index)
-    node.change(netlink.RTM_NEWROUTE, netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE, route)
+    node.add_link_route(index, IPv4Network(pod_ip), POD_TABLE)
 
 
 def _rule(
@@ -108,5 +101,5 @@ def _rule(
     rule += attribute(fib_rules.FRA_SRC, source.network_address.packed)
     rule += attribute(fib_rules.FRA_DST, destination.network_address.packed)
     if interface:
-        rule += attribute(fib_rules.FRA_IIFNAME, interface.encode() + b"\0")
+        rule += text_attribute(fib_rules.FRA_IIFNAME, interface)
     return rule
