@@ -24,6 +24,7 @@ from ...core.pods.sysctls import normalize
 from .. import engine_mark, localhost
 from ..container_process import network_namespace
 from ..process import network as bridges
+from ..process.veth import BridgePort
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
 from . import network as cni_plugin
@@ -149,8 +150,7 @@ class CriSandboxes:
                     namespace_path=namespace,
                     address=address,
                     gateway=IPv4Address(self._config.node_ip),
-                    bridge=self._config.bridge,
-                    interface=bridges.interface_of(pod.uid),
+                    outer_end=BridgePort(bridges.interface_of(pod.uid), self._config.bridge),
                     machine_ip=self._config.external_ip,
                 )
                 await in_thread(bridges.join_namespace, attachment)
@@ -176,7 +176,8 @@ class CriSandboxes:
 
     async def stop(self, uid: str) -> None:
         """Stop a pod's sandboxes and their containers, without removing them."""
-        await in_thread(bridges.leave_namespace, bridges.interface_of(uid))
+        port = BridgePort(bridges.interface_of(uid), self._config.bridge)
+        await in_thread(bridges.leave_namespace, port)
         for sandbox in await self._client.sandboxes(uid):
             request = pb.StopPodSandboxRequest(pod_sandbox_id=sandbox.id)
             await self._client.stub.StopPodSandbox(request, timeout=CALL_TIMEOUT_S)

@@ -20,6 +20,7 @@ from ...core.pods.observed import Sandbox
 from .. import localhost
 from ..container_process import network_namespace
 from ..process import network
+from ..process.veth import BridgePort
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
 from .containers import DockerContainers
@@ -87,15 +88,15 @@ class DockerSandboxes:
                 namespace_path=namespace,
                 address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                 gateway=IPv4Address(self._config.node_ip),
-                bridge=self._config.bridge,
-                interface=network.interface_of(pod.uid),
+                outer_end=BridgePort(network.interface_of(pod.uid), self._config.bridge),
                 machine_ip=self._config.external_ip,
             )
             await in_thread(network.join_namespace, attachment)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's sandbox; its other containers are kept."""
-        await in_thread(network.leave_namespace, network.interface_of(uid))
+        port = BridgePort(network.interface_of(uid), self._config.bridge)
+        await in_thread(network.leave_namespace, port)
         for entry in await self._list_sandboxes(uid):
             await self._containers.remove(entry["Id"])
 

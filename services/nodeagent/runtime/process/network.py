@@ -32,6 +32,7 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 from . import node_routing
+from .veth import INNER_INTERFACE, BridgePort, OuterEnd, RoutedLink
 
 T = TypeVar("T")
 
@@ -56,17 +57,16 @@ class Attachment(NamedTuple):
     namespace_path: Path
     address: IPv4Interface
     gateway: IPv4Address
-    bridge: str
-    interface: str
-    """The outer end of the veth pair; the inner end is eth0."""
+    outer_end: OuterEnd
     machine_ip: str = ""
     """The host's address in a multi-machine cluster; otherwise empty."""
     other_range: IPv4Network | None = None
     """In a rootless cluster, the bridge's other range: the nodes' for a pod, and the reverse."""
-    pod_subnet: IPv4Network | None = None
-    """Only for a node: the range of the pods that it routes."""
-    node_namespace: Path | None = None
-    """Only for a pod that its node routes: the namespace that gets `interface`."""
+
+    @property
+    def pod_subnet(self) -> IPv4Network | None:
+        """The range of the pods that the namespace routes; None unless it is a node's."""
+        return self.outer_end.pod_subnet if isinstance(self.outer_end, BridgePort) else None
 
     @property
     def is_node(self) -> bool:
@@ -171,7 +171,7 @@ def join_namespace(attachment: Attachment) -> None:
 
     The interface is brought up last. Idempotent: leftovers of an earlier attempt are removed.
     """
-    leave_namespace(attachment.interface, attachment.node_namespace)
+    leave_namespace(attachment.outer_end)
     in_own_thread(_join, attachment)
 
 
@@ -190,16 +190,16 @@ def set_default_sysctls() -> None:
             raise_if_exhausted(error)  # only a lack of descriptors or memory is raised
 
 
-def leave_namespace(interface: str, node_namespace: Path | None = None) -> None:
+def leave_namespace(outer_end: OuterEnd) -> None:
     """Undo `join_namespace`, even a partial one."""
     try:
-        links = _netlink_in(node_namespace)
+        links = _netlink_at(outer_end)
     except OSError as error:
         if error.errno in GONE_ERRNOS:  # the link has ended with the node's namespace
             return
         raise
     with links:
-        _remove_link(links, interface)
+        _remove_link(links, outer_end.interface)
 
 
 def is_joined(interface: str) -> bool:
@@ -213,10 +213,11 @@ def interface_of(uid: str) -> str:
     return INTERFACE_PREFIX + hashlib.sha256(uid.encode()).hexdigest()[:11]
 
 
-def remove_namespace(path: Path, interface: str, node_namespace: Path | None = None) -> None:
+def remove_namespace(path: Path, outer_end: OuterEnd | None) -> None:
     """Undo `create_namespace`, even a partial one.
 
-    It is unmounted first: after a crash, a mounted namespace counts as a working sandbox.
+    It is unmounted first: after a crash, a mounted namespace counts as a working sandbox. Without
+    `outer_end`, no link is removed.
     """
     with ExitStack() as stack:
         with suppress(FileNotFoundError):
@@ -225,14 +226,14 @@ def remove_namespace(path: Path, interface: str, node_namespace: Path | None = N
         with suppress(OSError):  # it is no longer mounted
             while True:  # it may be mounted several times
                 mounting.unmount(path)
-        if interface:
-            leave_namespace(interface, node_namespace)
+        if outer_end is not None:
+            leave_namespace(outer_end)
     path.unlink(missing_ok=True)
 
 
 def _create(attachment: Attachment) -> None:
     """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
-    with _netlink_in(attachment.node_namespace) as outside:
+    with _netlink_at(attachment.outer_end) as outside:
         _unshare(attachment.namespace_path, namespaces.NET, "net")
         if not attachment.is_node:
             set_default_sysctls()
@@ -268,41 +269,52 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 
 def _join(attachment: Attachment) -> None:
     """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
-    with _netlink_in(attachment.node_namespace) as outside:
+    with _netlink_at(attachment.outer_end) as outside:
         namespaces.enter(attachment.namespace_path)
         _connect(outside, attachment)
 
 
-def _netlink_in(namespace: Path | None) -> Netlink:
-    """Return a netlink client in a network namespace; for None, in this thread's."""
-    return Netlink() if namespace is None else in_namespaces([namespace], Netlink)
+def _netlink_at(outer_end: OuterEnd) -> Netlink:
+    """Return a netlink client in the network namespace of an outer end."""
+    if isinstance(outer_end, RoutedLink):
+        return in_namespaces([outer_end.node_namespace], Netlink)
+    return Netlink()
 
 
 def _connect(outside: Netlink, attachment: Attachment) -> None:
     """Attach this thread's namespace to the bridge or to its node, where `outside` is."""
     machine_ip = attachment.machine_ip
     underlay_mtu = underlay_of(outside, IPv4Address(machine_ip)).mtu_bytes if machine_ip else 0
-    is_routed = attachment.node_namespace is not None
-    bridge_index = NO_BRIDGE if is_routed else _index_of(outside, attachment.bridge)
+    match attachment.outer_end:
+        case BridgePort(bridge=bridge):
+            bridge_index = _index_of(outside, bridge)
+            _add_pair(outside, attachment, bridge_index, underlay_mtu)
+            _open_bridge_port(outside, attachment, bridge_index)
+        case RoutedLink():
+            _add_pair(outside, attachment, NO_BRIDGE, underlay_mtu)
+            _start_routing(outside, attachment)
+
+
+def _add_pair(
+    outside: Netlink, attachment: Attachment, bridge_index: int, underlay_mtu: int
+) -> None:
+    """Create the veth pair and configure its inner end. The outer end stays down."""
+    interface = attachment.outer_end.interface
+    mac = POD_MAC_PREFIX + attachment.address.ip.packed
     with attachment.namespace_path.open() as namespace:
-        mac = POD_MAC_PREFIX + attachment.address.ip.packed
-        outside.add_pair(attachment.interface, bridge_index, "eth0", mac, namespace.fileno())
+        outside.add_pair(interface, bridge_index, INNER_INTERFACE, mac, namespace.fileno())
     with Netlink() as inside:
         _configure_inside(inside, attachment, underlay_mtu)
-    if is_routed:
-        _start_routing(outside, attachment)
-    else:
-        _open_bridge_port(outside, attachment, bridge_index)
 
 
 def _start_routing(node: Netlink, attachment: Attachment) -> None:
-    node_address, *_ = node.addresses(_index_of(node, node_routing.UPLINK))
-    index = _index_of(node, attachment.interface)
+    node_address, *_ = node.addresses(_index_of(node, INNER_INTERFACE))
+    index = _index_of(node, attachment.outer_end.interface)
     node_routing.add_pod(node, index, node_address.ip, attachment.address.ip)
 
 
 def _open_bridge_port(outside: Netlink, attachment: Attachment, bridge_index: int) -> None:
-    index = _index_of(outside, attachment.interface)
+    index = _index_of(outside, attachment.outer_end.interface)
     if attachment.is_node:
         enable_hairpin(outside, index)
     # In a rootless cluster, the bridge has no address in the pod network, and so needs a route.
@@ -325,7 +337,7 @@ def _configure_inside(inside: Netlink, attachment: Attachment, underlay_mtu: int
     inside.set_up(_index_of(inside, "lo"))
     if gateway.is_loopback:  # the cluster is rootless
         route_loopback_addresses(inside)
-    index = _index_of(inside, "eth0")
+    index = _index_of(inside, INNER_INTERFACE)
     inside.add_address(index, address)
     inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
     inside.set_up(index)

@@ -29,6 +29,7 @@ from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.node_networks import socket_inside, sockets_inside
 
 from . import network
+from .veth import BridgePort, OuterEnd, RoutedLink
 
 BACKLOG = 1_024
 
@@ -122,33 +123,39 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
 
 
 def _change_links(request: dict[str, Any], bridge: str) -> None:
-    node_namespace = Path(request["node_namespace"]) if request.get("node_namespace") else None
     match request:
         case {"verb": "add_node", "address": address}:
             network.ensure_bridge(bridge, IPv4Interface(address), is_on_host=False)
         case {"verb": "remove_node", "address": address}:
             network.remove_bridge(bridge, IPv4Interface(address))
-        case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
-            # Clear any earlier attempt.
-            network.remove_namespace(Path(path), interface, node_namespace)
+        case {"verb": "add_pod", "path": path, "address": address, "interface": _}:
+            outer_end = _parse_outer_end(request, bridge)
+            network.remove_namespace(Path(path), outer_end)  # clear any earlier attempt
+            # The key is not `other_range`, because holders of released versions read `neighbors`,
+            # and they keep running across an upgrade.
             other_range = request.get("neighbors")
-            pod_subnet = request.get("pod_subnet")
             attachment = network.Attachment(
                 namespace_path=Path(path),
                 address=IPv4Interface(address),
                 gateway=IPv4Address(request["gateway"]),
-                bridge=bridge,
-                interface=interface,
+                outer_end=outer_end,
                 other_range=IPv4Network(other_range) if other_range else None,
-                pod_subnet=IPv4Network(pod_subnet) if pod_subnet else None,
-                node_namespace=node_namespace,
             )
             network.create_namespace(attachment)
         case {"verb": "share_node", "source": source, "path": path}:
-            network.remove_namespace(Path(path), interface="")  # clear any earlier attempt
+            network.remove_namespace(Path(path), outer_end=None)  # clear any earlier attempt
             network.share_namespace(Path(source), Path(path))
-        case {"verb": "remove_pod", "path": path, "interface": interface}:
-            network.remove_namespace(Path(path), interface, node_namespace)
+        case {"verb": "remove_pod", "path": path, "interface": _}:
+            network.remove_namespace(Path(path), _parse_outer_end(request, bridge))
         case _:  # an unknown verb comes from a newer release than this process runs
             text = "the pod network is outdated; run `pybernetes down`, then `pybernetes up`"
             raise OSError(errno.EOPNOTSUPP, text)
+
+
+def _parse_outer_end(request: dict[str, Any], bridge: str) -> OuterEnd:
+    interface = request["interface"]
+    if node_namespace := request.get("node_namespace"):
+        return RoutedLink(interface, Path(node_namespace))
+    if pod_subnet := request.get("pod_subnet"):
+        return BridgePort(interface, bridge, IPv4Network(pod_subnet))
+    return BridgePort(interface, bridge)

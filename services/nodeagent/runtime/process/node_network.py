@@ -20,6 +20,7 @@ from pybernetes.linux.rootless_network import RootlessNetwork
 
 from ...config import Config
 from . import network, rootless
+from .veth import BridgePort
 
 
 class NodeNetwork:
@@ -58,14 +59,13 @@ class NodeNetwork:
         self._id_file.unlink(missing_ok=True)
         address = IPv4Interface((config.node_ip, PREFIX_BITS))
         if self._holder is None:
-            network.remove_namespace(self.namespace_file, self._interface)
+            port = BridgePort(self._interface, config.bridge, IPv4Network(config.pod_cidr))
+            network.remove_namespace(self.namespace_file, port)
             attachment = network.Attachment(
                 namespace_path=self.namespace_file,
                 address=address,
                 gateway=self._gateway.ip,
-                bridge=config.bridge,
-                interface=self._interface,
-                pod_subnet=IPv4Network(config.pod_cidr),
+                outer_end=port,
             )
             network.create_namespace(attachment)
         else:
@@ -115,7 +115,8 @@ class NodeNetwork:
         config = self._config
         self._id_file.unlink(missing_ok=True)
         # A rootless node's link ends with its namespace, once the proxy has closed its sockets.
-        network.remove_namespace(self.namespace_file, "" if config.is_rootless else self._interface)
+        port = None if config.is_rootless else BridgePort(self._interface, config.bridge)
+        network.remove_namespace(self.namespace_file, port)
         if config.is_rootless or config.keep_address:
             return
         with self._bridge_lock(fcntl.LOCK_EX):

@@ -39,7 +39,8 @@ from pybernetes.linux.netlink import (
     text_attribute,
 )
 
-UPLINK: Final = "eth0"
+from .veth import INNER_INTERFACE
+
 POD_TABLE: Final = 251
 """The routing table with a route to each of the node's pods. Network add-ons use lower numbers."""
 ANYWHERE: Final = IPv4Network("0.0.0.0/0")
@@ -48,7 +49,7 @@ SYSCTLS: Final = {
     # not change the others.
     "conf/all/forwarding": "1",
     "conf/default/forwarding": "1",
-    f"conf/{UPLINK}/forwarding": "1",
+    f"conf/{INNER_INTERFACE}/forwarding": "1",
     "conf/all/proxy_arp": "1",
     # The kernel refuses to forward a packet that it has already matched with a local socket.
     "ip_early_demux": "0",
@@ -69,8 +70,8 @@ def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4
     node.change(fib_rules.RTM_DELRULE, 0, _rule(RT_TABLE_LOCAL))
     rules_in_order = (
         _rule(RT_TABLE_LOCAL, interface="lo"),
-        _rule(RT_TABLE_LOCAL, interface=UPLINK),
-        _rule(POD_TABLE, interface=UPLINK, destination=subnet),
+        _rule(RT_TABLE_LOCAL, interface=INNER_INTERFACE),
+        _rule(POD_TABLE, interface=INNER_INTERFACE, destination=subnet),
         _rule(RT_TABLE_MAIN, source=subnet),
         _rule(RT_TABLE_LOCAL),
     )

@@ -28,6 +28,7 @@ from . import network, rootless
 from .files import PodFiles
 from .node_network import NodeNetwork
 from .sandbox import create_shared, first_user, remove_shared, set_sysctls
+from .veth import BridgePort, OuterEnd, RoutedLink
 
 
 class PodNamespaces:
@@ -41,7 +42,6 @@ class PodNamespaces:
         self._may_mount = self._is_root or user_namespace.is_inside()
         self._network_lock = asyncio.Lock()
         self.node_network = NodeNetwork.find(config, holder)
-        self._node_namespace = self.node_network.namespace_file if self.node_network else None
 
     async def connect_node(self) -> None:
         """Give the node its address, on the bridge or in its own network. Raises OSError."""
@@ -80,7 +80,7 @@ class PodNamespaces:
                     self._config,
                     files,
                     pod.ip,
-                    self._node_namespace,
+                    self._outer_end_of(pod.uid),
                 )
             if self.node_network is not None and pod.host_network:
                 record |= await in_thread(self.node_network.share, files.netns)
@@ -103,8 +103,8 @@ class PodNamespaces:
     async def _create_as_root(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
         """Create the user and network namespaces that a pod needs; return their record fields."""
         record: dict[str, object] = {"netns": None}
-        interface = network.interface_of(pod.uid)
-        await self._remove_network(files, interface)
+        outer_end = self._outer_end_of(pod.uid)
+        await self._remove_network(files, outer_end)
         if not pod.host_users:
             root_uid = first_user(pod.ip)  # the host UID of the pod's root, derived from its IP
             try:
@@ -121,10 +121,8 @@ class PodNamespaces:
                 namespace_path=files.netns,
                 address=network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                 gateway=IPv4Address(self._config.pod_gateway),
-                bridge=self._config.bridge,
-                interface=interface,
+                outer_end=outer_end,
                 machine_ip=self._config.external_ip,
-                node_namespace=self._node_namespace,
             )
             async with self._network_lock:
                 await in_thread(connect, attachment)
@@ -136,20 +134,26 @@ class PodNamespaces:
     async def remove(self, files: PodFiles, uid: str) -> None:
         """Remove those namespaces of a pod that exist."""
         if self._holder is not None and files.netns.exists():
-            await in_thread(rootless.remove_pod, self._holder, files, self._node_namespace)
+            await in_thread(rootless.remove_pod, self._holder, files, self._outer_end_of(uid))
         elif files.netns.exists():
             # Without root, a link of that name on the host belongs to a copy of this cluster.
-            interface = network.interface_of(uid) if is_host_root() else ""
-            await self._remove_network(files, interface)
+            outer_end = self._outer_end_of(uid) if is_host_root() else None
+            await self._remove_network(files, outer_end)
         if self._may_mount:
             await in_thread(remove_shared, files)
         if pause_pids := files.pause_pids():
             shim_pid, _ = pause_pids  # the shim is the process that supervises the pause process
             await terminate(shim_pid, grace_s=0)
 
-    async def _remove_network(self, files: PodFiles, interface: str) -> None:
+    async def _remove_network(self, files: PodFiles, outer_end: OuterEnd | None) -> None:
         async with self._network_lock:
-            await in_thread(network.remove_namespace, files.netns, interface, self._node_namespace)
+            await in_thread(network.remove_namespace, files.netns, outer_end)
+
+    def _outer_end_of(self, uid: str) -> OuterEnd:
+        interface = network.interface_of(uid)
+        if self.node_network is None:
+            return BridgePort(interface, self._config.bridge)
+        return RoutedLink(interface, self.node_network.namespace_file)
 
 
 def disconnect_node(config: Config) -> None:

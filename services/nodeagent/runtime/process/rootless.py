@@ -20,7 +20,8 @@ from pybernetes.machinery.host_restrictions import USE_FULL
 from ...config import Config
 from ..protocol import ContainerConfig
 from .files import PodFiles, SandboxRecord
-from .network import interface_of, with_prefix_of
+from .network import with_prefix_of
+from .veth import OuterEnd, RoutedLink
 
 LOG_TAIL_BYTES: Final = 4096
 PORT_CONFLICT: Final = b"address already in use"
@@ -37,7 +38,7 @@ def add_node(holder: RootlessNetwork, node: Config) -> None:
 
 
 def add_pod(
-    holder: RootlessNetwork, node: Config, files: PodFiles, ip: str, node_namespace: Path | None
+    holder: RootlessNetwork, node: Config, files: PodFiles, ip: str, outer_end: OuterEnd
 ) -> dict[str, object]:
     """Create a pod's network anew; return the namespaces for its containers. Raises OSError."""
     path = os.path.realpath(files.netns)
@@ -46,9 +47,9 @@ def add_pod(
         path=path,
         address=str(with_prefix_of(ip, node.cluster_cidr)),
         gateway=node.pod_gateway,
-        interface=interface_of(files.path.name),
+        interface=outer_end.interface,
         neighbors=holder.nodes and str(holder.nodes),
-        node_namespace=node_namespace and str(node_namespace),
+        node_namespace=_format_node_namespace(outer_end),
     )
     return namespaces_of(response["pid"], path)
 
@@ -59,14 +60,18 @@ def namespaces_of(holder_pid: int, path: str) -> dict[str, object]:
     return {"netns": f"{process}/root{path}", "cluster_userns": f"{process}/ns/user"}
 
 
-def remove_pod(holder: RootlessNetwork, files: PodFiles, node_namespace: Path | None) -> None:
+def remove_pod(holder: RootlessNetwork, files: PodFiles, outer_end: OuterEnd) -> None:
     """Undo `add_pod`. Raises OSError."""
     holder.call(
         "remove_pod",
         path=str(files.netns),
-        interface=interface_of(files.path.name),
-        node_namespace=node_namespace and str(node_namespace),
+        interface=outer_end.interface,
+        node_namespace=_format_node_namespace(outer_end),
     )
+
+
+def _format_node_namespace(outer_end: OuterEnd) -> str | None:
+    return str(outer_end.node_namespace) if isinstance(outer_end, RoutedLink) else None
 
 
 def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:

@@ -10,6 +10,7 @@ import pytest
 
 from pybernetes.linux.netlink import Netlink
 from pybernetes.services.nodeagent.runtime.process import network as network
+from pybernetes.services.nodeagent.runtime.process.veth import BridgePort
 from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
@@ -31,7 +32,7 @@ def pods(tmp_path: Path) -> Iterator[list[Path]]:
             yield paths
         finally:
             for path in paths:
-                network.remove_namespace(path, path.name)
+                network.remove_namespace(path, BridgePort(path.name, BRIDGE))
 
 
 def make(path: Path, address: str) -> None:
@@ -39,8 +40,7 @@ def make(path: Path, address: str) -> None:
         namespace_path=path,
         address=IPv4Interface(f"{address}/16"),
         gateway=NODE.ip,
-        bridge=BRIDGE,
-        interface=path.name,
+        outer_end=BridgePort(path.name, BRIDGE),
     )
     network.create_namespace(attachment)
 
@@ -68,7 +68,7 @@ def test_bridge_mac_address_is_stable_across_pod_churn(pods: list[Path]) -> None
         make(path, f"10.0.1.{number + 2}")
         assert mac() == before
     for path in pods:
-        network.remove_namespace(path, path.name)
+        network.remove_namespace(path, BridgePort(path.name, BRIDGE))
         assert mac() == before
     network.remove_bridge(BRIDGE, NODE)
     network.ensure_bridge(BRIDGE, NODE)
@@ -97,14 +97,14 @@ def test_pod_that_reuses_an_ip_is_reachable_immediately(pods: list[Path]) -> Non
     for path in pods[1:4]:
         make(path, "10.0.1.2")
         assert refuses("10.0.1.2")
-        network.remove_namespace(path, path.name)
+        network.remove_namespace(path, BridgePort(path.name, BRIDGE))
 
 
 def test_namespace_can_be_removed_twice_and_recreated(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
     make(pods[0], "10.0.1.2")
-    network.remove_namespace(pods[0], pods[0].name)
-    network.remove_namespace(pods[0], pods[0].name)
+    network.remove_namespace(pods[0], BridgePort(pods[0].name, BRIDGE))
+    network.remove_namespace(pods[0], BridgePort(pods[0].name, BRIDGE))
     make(pods[0], "10.0.1.2")
     assert refuses("10.0.1.2")
 
@@ -127,7 +127,7 @@ def test_crash_during_removal_never_leaves_a_mounted_netns_without_its_link(
     previous = sys.gettrace()
     sys.settrace(at_each_line)
     try:
-        network.remove_namespace(path, path.name)
+        network.remove_namespace(path, BridgePort(path.name, BRIDGE))
     finally:
         sys.settrace(previous)
     assert states == {(True, True), (False, True), (False, False)}

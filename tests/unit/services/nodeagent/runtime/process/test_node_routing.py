@@ -14,6 +14,7 @@ from pybernetes.linux.links import all_links
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.node_networks import socket_inside
 from pybernetes.services.nodeagent.runtime.process import network
+from pybernetes.services.nodeagent.runtime.process.veth import BridgePort, OuterEnd, RoutedLink
 from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
@@ -44,16 +45,18 @@ class Lab:
             namespace_path=self._directory / ip,
             address=IPv4Interface(f"{ip}/16"),
             gateway=GATEWAY.ip,
-            bridge=BRIDGE,
-            interface=ip,
-            pod_subnet=None if node else IPv4Interface(f"{ip}/24").network,
-            node_namespace=self._directory / node if node else None,
+            outer_end=self._outer_end_of(ip, node),
         )
         self._cleanup.callback(self.remove, ip, node)
         network.create_namespace(attachment)
 
     def remove(self, ip: str, node: str = "") -> None:
-        network.remove_namespace(self._directory / ip, ip, self._directory / node if node else None)
+        network.remove_namespace(self._directory / ip, self._outer_end_of(ip, node))
+
+    def _outer_end_of(self, ip: str, node: str) -> OuterEnd:
+        if node:
+            return RoutedLink(ip, self._directory / node)
+        return BridgePort(ip, BRIDGE, pod_subnet=IPv4Interface(f"{ip}/24").network)
 
     def socket(self, ip: str, timeout_s: float = WAIT_S) -> socket.socket:
         sock = (
@@ -167,7 +170,8 @@ def test_a_bridge_that_is_added_to_a_node_works(lab: Lab, tmp_path: Path):
 
     def add_container() -> None:
         network.ensure_bridge("docker0", gateway, is_on_host=False)
-        network.create_namespace(network.Attachment(path, inner, gateway.ip, "docker0", "veth"))
+        port = BridgePort("veth", "docker0")
+        network.create_namespace(network.Attachment(path, inner, gateway.ip, port))
 
     network.in_namespaces([tmp_path / NODE], add_container)
     try:
@@ -176,7 +180,7 @@ def test_a_bridge_that_is_added_to_a_node_works(lab: Lab, tmp_path: Path):
         for server in (HOST, POD, FAR_POD):
             assert lab.connect(str(inner.ip), server) == NODE
     finally:
-        network.remove_namespace(path, interface="")
+        network.remove_namespace(path, outer_end=None)
 
 
 @pytest.mark.needs("nft")
