@@ -19,7 +19,7 @@ from typing import Final, Protocol, TypeVar
 import grpc
 import orjson
 
-from pybernetes.component.rpc.channel import fail_over
+from pybernetes.component.rpc.connections import fail_over
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s

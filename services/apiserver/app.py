@@ -83,6 +83,7 @@ async def _drain(base: Foundation, servers: Servers, withdraw: background.Withdr
     if withdraw is not None:
         await withdraw()
     base.caches.stop()
+    servers.rpc.health.end()  # ends the streams of batches, which would hold up both drains
     async with TaskGroup() as draining:
         draining.create_task(base.worker.stop_others())
         await servers.http.drain(DRAIN_S)  # first, because gRPC calls may use its connections

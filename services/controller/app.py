@@ -8,9 +8,9 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.informer import Informers
 from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
@@ -39,7 +39,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     # Reports pending work over gRPC, so that clients can wait until the cluster is idle.
     progress = Progress()
     serve_progress(progress, rpc)
-    channel = await resources.enter_async_context(dial(config.apiserver, tls))
+    channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
     client = ObjectsClient(channel, field_manager=LEASE, progress=progress)
     informers = Informers(client, tasks, managed_fields=False, release=config.release)
     clock = SystemClock()

@@ -26,10 +26,10 @@ from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component import fault_directory
 from pybernetes.component.clock import Clock, SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
@@ -198,7 +198,8 @@ async def _open_shared(
 
     credentials = await credentials_of(config, real_clock)
     config = credentials.apply_to(config)
-    channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
+    channel = dial_api_server(config.apiserver, credentials.client)
+    await resources.enter_async_context(channel)
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)

@@ -32,10 +32,10 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component import fault_directory, fault_enforcer
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
@@ -118,7 +118,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     progress = Progress()
     clock = SystemClock()
     serve_progress(progress, rpc)
-    channel = dial(config.apiserver, tls)
+    channel = dial_api_server(config.apiserver, tls)
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
 

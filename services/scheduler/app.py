@@ -10,9 +10,9 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
@@ -54,7 +54,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     clock = cluster_clock()
     ids = SystemIds()
     rng = random.Random()
-    channel = await resources.enter_async_context(dial(config.apiserver, tls))
+    channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
     progress = Progress()  # tracks pending work, so that clients can wait until it is done
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
     recorder = EventRecorder(

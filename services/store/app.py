@@ -12,6 +12,7 @@ from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
+from pybernetes.contracts import store_clients
 from pybernetes.logs import get_logger
 from pybernetes.transport.http.front import Front
 
@@ -49,7 +50,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     store = replica.store
     hub = replica.hub  # delivers changes to the clients' watches
 
-    rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
+    rpc = RpcServer(
+        config.listen, tls, send_max=RESPONSE_BYTES_MAX, service_user=store_clients.API_SERVER_USER
+    )
     tokens = Tokens(store, rng, config.auth_token_ttl)
     candidates = Candidates(store, hub, rng)  # the clients that wait for a lock or an election
     register(

@@ -24,6 +24,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from tests.benchmarks.results import record, version
 from tests.support import interpreter
+from tests.support.apiserver_process import ADMIN
 from tests.support.local_cluster import memory_mib
 
 OBJECTS_PER_CRD = 500
@@ -63,14 +64,14 @@ def fill(plane: ControlPlane, objects: int) -> list[str]:
         tree = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "data": DATA}
         plane.until("POST", path, tree)
     plane.kill("apiserver")
-    size = uvloop.run(copy(plane.store_port, copies))
+    size = uvloop.run(copy(plane, copies))
     print(f"  {objects:,} objects, {size / 2**20:,.0f} MiB, {crds} CRDs", flush=True)
     return list(collections)
 
 
-async def copy(port: int, copies: dict[str, int]) -> int:
+async def copy(plane: ControlPlane, copies: dict[str, int]) -> int:
     size = 0
-    async with dial(f"127.0.0.1:{port}", None) as channel:
+    async with dial(f"127.0.0.1:{plane.store_port}", plane.certificates[ADMIN]) as channel:
         kv = KVStub(channel)
         for prefix, count in copies.items():
             response = await kv.Range(pb.RangeRequest(key=f"{prefix}{TEMPLATE}".encode()))

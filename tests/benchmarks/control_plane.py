@@ -73,7 +73,8 @@ def running(
     control.
     """
     with tempfile.TemporaryDirectory() as directory:
-        plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
+        engine = "etcd" if kube_apiserver else "pybernetes"
+        plane = ControlPlane(Path(directory), engine, has_store_tls=True)
         plane.kube_apiserver = kube_apiserver
         plane.programs = programs
         plane.disabled_plugins = ""

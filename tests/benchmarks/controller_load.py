@@ -52,7 +52,7 @@ class BenchEnv:
 async def bench_env(directory: Path) -> AsyncIterator[BenchEnv]:
     """Run an empty store and an API server for the duration of the context."""
     directory.mkdir(parents=True)
-    with running_apiserver(directory, "pybernetes") as server:
+    with running_apiserver(directory, "pybernetes", has_store_tls=True) as server:
         async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
             await asyncio.to_thread(server.add_namespace, NAMESPACE)
             yield BenchEnv(server, ObjectsClient(channel, field_manager="bench"), directory)

@@ -20,6 +20,7 @@ import yaml
 
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.contracts import store_clients
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.forked import Forked
@@ -28,6 +29,7 @@ from tests.support.paths import ROOT
 START_S = 30.0
 COMMAND_S = 60.0
 ADMIN = "kubernetes-admin"
+STORE_CLIENT = store_clients.API_SERVER_USER
 BOB = "bob"
 BOB_TOKEN = "bobs-secret-token"
 REUSED_AFTER = (200, 201, 409, 422)
@@ -49,6 +51,8 @@ class ApiServerProcess:
     flags: tuple[str, ...] = ()
     """Additional API server flags."""
     store_flags: tuple[str, ...] = field(default=(), kw_only=True)
+    has_store_tls: bool = field(default=False, kw_only=True)
+    """Whether the store needs a certificate, as in a cluster. Only then can grpcio serve it."""
     _running: dict[str, subprocess.Popen[bytes] | Forked] = field(default_factory=dict)
     _idle: list[HTTPConnection] = field(default_factory=list, init=False)
     """The administrator's connection pool: a TLS handshake costs as much as ten requests."""
@@ -66,6 +70,8 @@ class ApiServerProcess:
             ("system:node:node-1", ["system:nodes"], hosts),
         ):
             self.certificates[name] = issuer.issue(ca, name, groups, sans, self.pki)
+        if self.has_store_tls:
+            self.certificates[STORE_CLIENT] = issuer.issue(ca, STORE_CLIENT, [], [], self.pki)
         self.tokens = self.directory / "tokens.csv"
         self.tokens.write_text(f'{BOB_TOKEN},bob,uid-1,"dev,ops"\n')
 
@@ -77,20 +83,41 @@ class ApiServerProcess:
         other.store_port = self.store_port
         return other
 
+    @property
+    def store_url(self) -> str:
+        scheme = "https" if self.has_store_tls else "http"
+        return f"{scheme}://127.0.0.1:{self.store_port}"
+
+    def store_tls_flags(self, suffix: str = "") -> list[str]:
+        """Return an API server's flags for TLS to the store; kube-apiserver's end in "file"."""
+        if not self.has_store_tls:
+            return []
+        tls = self.certificates[STORE_CLIENT]
+        files = {"ca": tls.ca, "cert": tls.cert, "key": tls.key}
+        return [f"--etcd-{name}{suffix}={path}" for name, path in files.items()]
+
     def start_store(self) -> None:
         """Start the store, reusing any existing data."""
         client = f"127.0.0.1:{self.store_port}"
         peer = f"127.0.0.1:{self.peer_port}"
         data = str(self.directory / "store")
+        tls = self.certificates["kube-apiserver"]
         if self.engine == "etcd":
+            tls_flags = [
+                f"--trusted-ca-file={tls.ca}",
+                f"--cert-file={tls.cert}",
+                f"--key-file={tls.key}",
+                "--client-cert-auth",
+            ]
             command = [
                 *("etcd", "--data-dir", data, "--initial-cluster", f"default=http://{peer}"),
-                *("--listen-client-urls", f"http://{client}"),
-                *("--advertise-client-urls", f"http://{client}"),
+                *("--listen-client-urls", self.store_url),
+                *("--advertise-client-urls", self.store_url),
                 *("--listen-peer-urls", f"http://{peer}"),
                 *("--initial-advertise-peer-urls", f"http://{peer}"),
             ]
         else:
+            tls_flags = [f"--tls-ca={tls.ca}", f"--tls-cert={tls.cert}", f"--tls-key={tls.key}"]
             command = [
                 "pybernetes-store",
                 f"--data-dir={data}",
@@ -99,6 +126,8 @@ class ApiServerProcess:
                 f"--peer-listen={peer}",
                 f"--initial-cluster=store-1={peer}",
             ]
+        if self.has_store_tls:
+            command += tls_flags
         self._start("store", [*command, *self.store_flags])
         self._wait_for_port("store", self.store_port)
 
@@ -111,6 +140,7 @@ class ApiServerProcess:
             f"--grpc-listen=127.0.0.1:{self.grpc_port}",
             f"--token-file={self.tokens}",
             f"--etcd-servers=127.0.0.1:{self.store_port}",
+            *self.store_tls_flags(),
             f"--advertise-port={self.port}",
             f"--disable-admission-plugins={self.disabled_plugins}",
             f"--tls-ca={tls.ca}",
@@ -336,10 +366,10 @@ def engines() -> list[str]:
 
 @contextmanager
 def running_apiserver(
-    directory: Path, engine: str, *, with_accounts: bool = False
+    directory: Path, engine: str, *, with_accounts: bool = False, has_store_tls: bool = False
 ) -> Iterator[ApiServerProcess]:
     """Run a store and an API server. `with_accounts` enables ServiceAccount admission."""
-    server = ApiServerProcess(directory, engine)
+    server = ApiServerProcess(directory, engine, has_store_tls=has_store_tls)
     if with_accounts:
         server.disabled_plugins = ""
     with server.running():

@@ -32,7 +32,8 @@ def command(path: str, server: ApiServerProcess) -> list[str]:
     public_key.write_bytes(issuer.public_key(key))
     return [
         path,
-        f"--etcd-servers=http://127.0.0.1:{server.store_port}",
+        f"--etcd-servers={server.store_url}",
+        *server.store_tls_flags("file"),
         f"--secure-port={server.port}",
         "--bind-address=127.0.0.1",
         "--advertise-address=192.0.2.1",

@@ -6,6 +6,7 @@ machine's name, and a *worker* is a machine without a control plane.
 
 from collections.abc import Iterator
 
+from pybernetes.contracts import store_clients
 from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
 from pybernetes.primitives.dataclass import dataclass
 
@@ -88,7 +89,7 @@ def _store_certificates(spec: ClusterSpec) -> Iterator[Certificate]:
             hosts=(*_LOCAL_HOSTS, f"store-{number}", *machine_hosts),
             authority=STORE_CA_DIRECTORY,
         )
-    yield Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_CA_DIRECTORY)
+    yield Certificate(STORE_CLIENT, store_clients.API_SERVER_USER, authority=STORE_CA_DIRECTORY)
     yield Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY)
 
 

@@ -69,21 +69,6 @@ def dial(
     return cast("grpc.aio.Channel", channel)
 
 
-def renew(channel: grpc.aio.Channel) -> None:
-    """Make an h2 channel's later calls use the client certificate that is on disk.
-
-    A grpcio channel has no `connector`, and checks for a new certificate at each call.
-    """
-    if (connector := getattr(channel, "connector", None)) is not None:
-        connector.renew()
-
-
-def fail_over(channel: grpc.aio.Channel) -> None:
-    """Send new calls to another of the channel's servers, if there is one that responds."""
-    if (method := getattr(channel, "fail_over", None)) is not None:
-        method()
-
-
 def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
     """Return a function that reloads the TLS files, keeping the last good context on errors."""
     latest = rpc_client_ssl_context(tls)

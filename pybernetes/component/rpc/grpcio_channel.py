@@ -1,11 +1,14 @@
 """A grpc.aio channel that follows renewed certificates and CAs; a plain one cannot."""
 
 import asyncio
+import time
 from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, Self
 
 import grpc
+
+from pybernetes.transport.limits import CERTIFICATE_CHECK_S
 
 from .grpcio_waiting import POLL_S, WaitingCalls
 
@@ -28,6 +31,8 @@ class RenewingChannel:
         self._read_pem = read_pem
         self._open_channel = open_channel
         self._pem = read_pem()
+        self._next_check_s = 0.0
+        """When the TLS files are due to be read again."""
         self._current = open_channel(self._pem)
         self._call_counts = {self._current: 0}
         """Calls in flight, by open channel."""
@@ -42,6 +47,15 @@ class RenewingChannel:
         if name in CALL_KINDS:
             return partial(self._make_stub_method, name)
         return getattr(self._refresh_channel(), name)
+
+    @property
+    def connection(self) -> grpc.aio.Channel:
+        """The plain channel that takes new calls."""
+        return self._refresh_channel()
+
+    def renew(self) -> None:
+        """Read the TLS files before the next call."""
+        self._next_check_s = 0.0
 
     async def __aenter__(self) -> Self:
         return self
@@ -66,6 +80,7 @@ class RenewingChannel:
         """Wait until the channel of the newest TLS files can take calls, and return it."""
         async with self._polling_lock:
             while True:
+                self.renew()
                 channel = self._refresh_channel()
                 if not self._is_connecting(channel):
                     return channel
@@ -113,8 +128,10 @@ class RenewingChannel:
 
     def _refresh_channel(self) -> grpc.aio.Channel:
         """Return the current channel, after replacing it if a TLS file has changed."""
-        if self._is_closed:
+        now_s = time.monotonic()
+        if self._is_closed or now_s < self._next_check_s:
             return self._current
+        self._next_check_s = now_s + CERTIFICATE_CHECK_S
         pem = self._read_pem()
         if pem != self._pem:
             old = self._current

@@ -16,6 +16,7 @@ import grpc
 
 from pybernetes.transport.targets import STAGGER_S, Targets
 
+from .connections import connection_of, renew
 from .grpcio_channel import CALL_KINDS
 from .grpcio_waiting import POLL_S, WaitingCalls
 
@@ -66,6 +67,17 @@ class FailoverChannel:
     async def channel_ready(self) -> None:
         """Wait until there is a connection."""
         await self._wait_for_server()
+
+    @property
+    def connection(self) -> object | None:
+        """The plain channel that takes new calls; None until a server is chosen."""
+        channel = self._connected_channel()
+        return None if channel is None else connection_of(channel)
+
+    def renew(self) -> None:
+        """Read the TLS files before the next call."""
+        for channel in self._channels.values():
+            renew(channel)
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds.

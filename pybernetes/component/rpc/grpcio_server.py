@@ -8,6 +8,7 @@ listens only on the relay's private socket; see `transport/relay.py` for the rea
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -20,7 +21,7 @@ from pybernetes.transport.limits import Limits
 from pybernetes.transport.listener import Listener, listen, port_of
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.methods import Method, Methods
-from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name
+from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name, peer_of
 from pybernetes.transport.relay import Relay, RelayedConnection
 from pybernetes.transport.status import CODES, NO_CREDENTIALS
 
@@ -36,6 +37,9 @@ _HANDLER_FACTORIES: dict[tuple[bool, bool], Any] = {
     (True, True): grpc.stream_stream_rpc_method_handler,
 }
 """The factory for each kind of method, by (streams_requests, streams_responses)."""
+
+Divert = Callable[[Peer], asyncio.Protocol | None]
+"""Returns the protocol of another server for a new connection; None leaves it to grpc.aio."""
 
 
 class GrpcioServer(grpc.GenericRpcHandler):
@@ -53,11 +57,16 @@ class GrpcioServer(grpc.GenericRpcHandler):
         self._server = grpc.aio.server(handlers=[self], options=options)
         self.relay = Relay(self._server.add_insecure_port)
 
-    async def listen(self, address: str, tls: ssl.SSLContext | None) -> int:
+    async def listen(
+        self, address: str, tls: ssl.SSLContext | None, divert: Divert | None = None
+    ) -> int:
         """Bind `host:port` or `unix:path`; return the port. Raises OSError."""
         anonymous = AnonymousConnections()  # limits the connections that have not authenticated
         # `is_trusted`: either TLS verifies each client, or this listener trusts everyone.
-        protocol = partial(RelayedConnection, self.relay, anonymous, is_trusted=True)
+        relayed = partial(RelayedConnection, self.relay, anonymous, is_trusted=True)
+        protocol: Callable[[], asyncio.Protocol] = relayed
+        if divert is not None:
+            protocol = partial(_NewConnection, divert, relayed)
         listener = await listen(address, protocol, tls, anonymous)
         self._listeners.append(listener)
         return port_of(listener)
@@ -117,6 +126,19 @@ class GrpcioServer(grpc.GenericRpcHandler):
             method.count_finished(
                 grpc.StatusCode.CANCELLED if is_cancelled else _status_of(context)
             )
+
+
+class _NewConnection(asyncio.Protocol):
+    """Hands a connection to its server, once the TLS handshake has identified the client."""
+
+    def __init__(self, divert: Divert, relayed: Callable[[], asyncio.Protocol]) -> None:
+        self._divert = divert
+        self._relayed = relayed
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        protocol = self._divert(peer_of(transport)) or self._relayed()
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
 
 
 async def _respond(method: Method, request: Any, context: Any) -> Any:

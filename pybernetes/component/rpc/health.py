@@ -18,7 +18,8 @@ class Health(health_pb2_grpc.HealthServicer):
     def __init__(self) -> None:
         self._status: dict[str, int] = {"": health_pb2.HealthCheckResponse.NOT_SERVING}
         self._changed = asyncio.Event()
-        self.is_draining = False
+        self.draining = asyncio.Event()
+        """Set once the process has begun to shut down."""
         self.stale_reason = ""
         """Why the process's watches are stale; "" if they are not."""
 
@@ -29,7 +30,7 @@ class Health(health_pb2_grpc.HealthServicer):
 
     def end(self) -> None:
         """Mark every service NOT_SERVING and end all watches, so that none delays a drain."""
-        self.is_draining = True
+        self.draining.set()
         self.set(serving=False, services=tuple(self._status))
 
     def set(self, *, serving: bool, services: tuple[str, ...] = ("",)) -> None:
@@ -83,6 +84,6 @@ class Health(health_pb2_grpc.HealthServicer):
             if status != last:
                 last = status
                 yield health_pb2.HealthCheckResponse(status=status)
-            if self.is_draining:
+            if self.draining.is_set():
                 return
             await changed.wait()

@@ -5,9 +5,11 @@ enum `Pair` names them, since each is a pair of a server and a client channel.
 
 A port that serves only gRPC uses the one that the process has selected. A port that also serves
 HTTP belongs to a "front end" (`transport/http/front.py`), which hands its gRPC calls to h2, since
-grpc.aio cannot share a connection with REST. See ADR 47.
+grpc.aio cannot share a connection with REST. h2 also serves the third parties on a port that has
+a `service_user`. See ADR 47.
 """
 
+import asyncio
 import socket
 import ssl
 from collections.abc import Iterable
@@ -26,6 +28,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method, Methods
+from pybernetes.transport.peer import Peer
 
 from ..tls import TlsFiles, rpc_server_ssl_context
 from .health import Health
@@ -83,20 +86,25 @@ class RpcServer:
         send_max: int = MESSAGE_BYTES_MAX,
         on_error: "Failure | None" = None,
         reflected_files: Files = tuple,  # calling `tuple` returns no files
+        service_user: str | None = None,
     ) -> None:
         """Prepare a server for the address `listen`; `start` binds it.
 
         `on_error` maps a handler's exception to a status, in place of `failure`. `reflected_files`
         returns the descriptors of services that have no generated module.
+
+        `service_user` is for a port that third parties use too. Only a client whose certificate
+        names this user then counts as one of our services.
         """
-        self._on_error = on_error or failure
+        self.on_error = on_error or failure
         self._reflected_files = reflected_files
         self.listen = listen
         self.health = Health()
         self._tls = tls
-        # The peer on a Unix socket is not one of our services, so it gets the default
-        # implementation.
-        self._implementation = pair or pair_for(is_third_party=listen.startswith("unix:"))
+        self._service_user = service_user
+        # None of our services calls through a Unix socket, or can prove its name without TLS.
+        lacks_services = listen.startswith("unix:") or (service_user is not None and tls is None)
+        self._implementation = pair or pair_for(is_third_party=lacks_services)
         self._receive_max = receive_max
         self._send_max = send_max
         self._service_names: list[str] = []
@@ -112,7 +120,7 @@ class RpcServer:
 
         server = Server(
             methods=self._methods,
-            failure=self._on_error,
+            failure=self.on_error,
             receive_max=self._receive_max,
             send_max=self._send_max,
         )
@@ -123,7 +131,7 @@ class RpcServer:
     def _grpcio(self) -> "GrpcioServer":
         from .grpcio_server import GrpcioServer
 
-        server = GrpcioServer(self._methods, self._on_error, self._receive_max, self._send_max)
+        server = GrpcioServer(self._methods, self.on_error, self._receive_max, self._send_max)
         self._servers_in_use.append(server)
         return server
 
@@ -165,9 +173,17 @@ class RpcServer:
         return port
 
     async def _bind(self) -> int:
-        server = self._h2 if self._implementation is Pair.H2 else self._grpcio
         context = None if self._tls is None else rpc_server_ssl_context(self._tls)
-        return await server.listen(self.listen, context)
+        if self._implementation is Pair.H2:
+            return await self._h2.listen(self.listen, context)
+        if self._service_user is None or not has_ngh2():
+            return await self._grpcio.listen(self.listen, context)
+        return await self._grpcio.listen(self.listen, context, self._divert_third_party)
+
+    def _divert_third_party(self, peer: Peer) -> asyncio.Protocol | None:
+        """Return h2's protocol for a new connection, unless it is from one of our services."""
+        user = None if peer.certificate is None else names_of(peer.certificate).common_name
+        return None if user == self._service_user else self._h2.connection()
 
     def set_serving(self, is_serving: bool) -> None:
         """Set the health status of the process and all its services."""

@@ -22,7 +22,8 @@ from pybernetes.client.calls import api_error
 from pybernetes.cluster import plan
 from pybernetes.cluster.pki import renewal, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.rpc.channel import dial, fail_over
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.connections import fail_over
 from pybernetes.component.trust import TlsFiles
 from pybernetes.linux.files import replace_file, sync_directory
 from pybernetes.machinery.errors import Timeout, Unavailable

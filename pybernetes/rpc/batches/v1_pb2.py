@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/batches/v1.proto\x12\x15pybernetes.batches.v1\"3\n\x05\x43\x61lls\x12*\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x1b.pybernetes.batches.v1.Call\"`\n\x04\x43\x61ll\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x0f\n\x07request\x18\x03 \x01(\x0c\x12\x12\n\ndeadline_s\x18\x04 \x01(\x01\x12\x17\n\x0fis_cancellation\x18\x05 \x01(\x08\"H\n\x07Results\x12.\n\x07results\x18\x01 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Result\x12\r\n\x05now_s\x18\x02 \x01(\x01\"E\n\x06Result\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08response\x18\x02 \x01(\x0c\x12\x0c\n\x04\x63ode\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65tails\x18\x04 \x01(\t2W\n\x07\x42\x61tches\x12L\n\x08\x45xchange\x12\x1c.pybernetes.batches.v1.Calls\x1a\x1e.pybernetes.batches.v1.Results(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fpybernetes/rpc/batches/v1.proto\x12\x15pybernetes.batches.v1\"3\n\x05\x43\x61lls\x12*\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x1b.pybernetes.batches.v1.Call\"\xa4\x01\n\x04\x43\x61ll\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0e\n\x06method\x18\x02 \x01(\t\x12\x0f\n\x07request\x18\x03 \x01(\x0c\x12\x12\n\ndeadline_s\x18\x04 \x01(\x01\x12\x17\n\x0fis_cancellation\x18\x05 \x01(\x08\x12\x11\n\ttimeout_s\x18\x06 \x01(\x01\x12/\n\x08metadata\x18\x07 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Header\"Y\n\x07Results\x12.\n\x07results\x18\x01 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Result\x12\r\n\x05now_s\x18\x02 \x01(\x01\x12\x0f\n\x07is_last\x18\x03 \x01(\x08\"\xcd\x01\n\x06Result\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08response\x18\x02 \x01(\x0c\x12\x0c\n\x04\x63ode\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65tails\x18\x04 \x01(\t\x12\x37\n\x10initial_metadata\x18\x05 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Header\x12\x38\n\x11trailing_metadata\x18\x06 \x03(\x0b\x32\x1d.pybernetes.batches.v1.Header\x12\x13\n\x0bwas_refused\x18\x07 \x01(\x08\"$\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x32W\n\x07\x42\x61tches\x12L\n\x08\x45xchange\x12\x1c.pybernetes.batches.v1.Calls\x1a\x1e.pybernetes.batches.v1.Results(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,12 +23,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CALLS']._serialized_start=58
   _globals['_CALLS']._serialized_end=109
-  _globals['_CALL']._serialized_start=111
-  _globals['_CALL']._serialized_end=207
-  _globals['_RESULTS']._serialized_start=209
-  _globals['_RESULTS']._serialized_end=281
-  _globals['_RESULT']._serialized_start=283
-  _globals['_RESULT']._serialized_end=352
-  _globals['_BATCHES']._serialized_start=354
-  _globals['_BATCHES']._serialized_end=441
+  _globals['_CALL']._serialized_start=112
+  _globals['_CALL']._serialized_end=276
+  _globals['_RESULTS']._serialized_start=278
+  _globals['_RESULTS']._serialized_end=367
+  _globals['_RESULT']._serialized_start=370
+  _globals['_RESULT']._serialized_end=575
+  _globals['_HEADER']._serialized_start=577
+  _globals['_HEADER']._serialized_end=613
+  _globals['_BATCHES']._serialized_start=615
+  _globals['_BATCHES']._serialized_end=702
 # @@protoc_insertion_point(module_scope)

@@ -47,6 +47,8 @@ class Call(_message.Message):
     REQUEST_FIELD_NUMBER: _builtins.int
     DEADLINE_S_FIELD_NUMBER: _builtins.int
     IS_CANCELLATION_FIELD_NUMBER: _builtins.int
+    TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    METADATA_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """chosen by the client, and repeated in the result"""
     method: _builtins.str
@@ -56,6 +58,12 @@ class Call(_message.Message):
     """On the server's clock, so that a server that was frozen does not run the call later; 0 for none."""
     is_cancellation: _builtins.bool
     """cancels the earlier call with this ID, which may then get no result"""
+    timeout_s: _builtins.float
+    """Counted from the call's arrival, like `grpc-timeout`; 0 for none. The earlier limit applies."""
+    @_builtins.property
+    def metadata(self) -> _containers.RepeatedCompositeFieldContainer[Global___Header]:
+        """follows the stream's metadata"""
+
     def __init__(
         self,
         *,
@@ -64,10 +72,12 @@ class Call(_message.Message):
         request: _builtins.bytes = ...,
         deadline_s: _builtins.float = ...,
         is_cancellation: _builtins.bool = ...,
+        timeout_s: _builtins.float = ...,
+        metadata: _abc.Iterable[Global___Header] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deadline_s", b"deadline_s", "id", b"id", "is_cancellation", b"is_cancellation", "method", b"method", "request", b"request"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deadline_s", b"deadline_s", "id", b"id", "is_cancellation", b"is_cancellation", "metadata", b"metadata", "method", b"method", "request", b"request", "timeout_s", b"timeout_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -79,8 +89,11 @@ class Results(_message.Message):
 
     RESULTS_FIELD_NUMBER: _builtins.int
     NOW_S_FIELD_NUMBER: _builtins.int
+    IS_LAST_FIELD_NUMBER: _builtins.int
     now_s: _builtins.float
     """the server's monotonic clock"""
+    is_last: _builtins.bool
+    """The server is shutting down, and ends the stream. No call that still lacks a result has run."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
     def __init__(
@@ -88,10 +101,11 @@ class Results(_message.Message):
         *,
         results: _abc.Iterable[Global___Result] | None = ...,
         now_s: _builtins.float = ...,
+        is_last: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["now_s", b"now_s", "results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_last", b"is_last", "now_s", b"now_s", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -105,11 +119,20 @@ class Result(_message.Message):
     RESPONSE_FIELD_NUMBER: _builtins.int
     CODE_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    INITIAL_METADATA_FIELD_NUMBER: _builtins.int
+    TRAILING_METADATA_FIELD_NUMBER: _builtins.int
+    WAS_REFUSED_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     response: _builtins.bytes
     code: _builtins.int
     """a gRPC status code; 0 is OK"""
     details: _builtins.str
+    was_refused: _builtins.bool
+    """The server is shutting down, and has not run the call. It is safe to make it again."""
+    @_builtins.property
+    def initial_metadata(self) -> _containers.RepeatedCompositeFieldContainer[Global___Header]: ...
+    @_builtins.property
+    def trailing_metadata(self) -> _containers.RepeatedCompositeFieldContainer[Global___Header]: ...
     def __init__(
         self,
         *,
@@ -117,11 +140,38 @@ class Result(_message.Message):
         response: _builtins.bytes = ...,
         code: _builtins.int = ...,
         details: _builtins.str = ...,
+        initial_metadata: _abc.Iterable[Global___Header] | None = ...,
+        trailing_metadata: _abc.Iterable[Global___Header] | None = ...,
+        was_refused: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "details", b"details", "id", b"id", "response", b"response"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "details", b"details", "id", b"id", "initial_metadata", b"initial_metadata", "response", b"response", "trailing_metadata", b"trailing_metadata", "was_refused", b"was_refused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Result: _TypeAlias = Result  # noqa: Y015
+
+@_typing.final
+class Header(_message.Message):
+    """One entry of gRPC metadata."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    value: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        value: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Header: _TypeAlias = Header  # noqa: Y015

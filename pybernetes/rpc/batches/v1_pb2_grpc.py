@@ -26,7 +26,7 @@ class BatchesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Exchange(self, request_iterator, context):
-        """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
+        """Runs each call as if it had been made by itself on the stream's connection. Calls are
         independent, and finish in any order. The server's first message has no results: it tells the
         client that the stream works. A call that gets no result may have taken effect.
         """

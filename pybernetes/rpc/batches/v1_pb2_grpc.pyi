@@ -32,7 +32,7 @@ class BatchesStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> BatchesAsyncStub: ...
     Exchange: _grpc.StreamStreamMultiCallable[_v1_pb2.Calls, _v1_pb2.Results]
-    """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
+    """Runs each call as if it had been made by itself on the stream's connection. Calls are
     independent, and finish in any order. The server's first message has no results: it tells the
     client that the stream works. A call that gets no result may have taken effect.
     """
@@ -41,7 +41,7 @@ class BatchesStub:
 class BatchesAsyncStub(BatchesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Exchange: _aio.StreamStreamMultiCallable[_v1_pb2.Calls, _v1_pb2.Results]  # type: ignore[assignment]
-    """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
+    """Runs each call as if it had been made by itself on the stream's connection. Calls are
     independent, and finish in any order. The server's first message has no results: it tells the
     client that the stream works. A call that gets no result may have taken effect.
     """
@@ -53,7 +53,7 @@ class BatchesServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_v1_pb2.Calls],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_v1_pb2.Results], _abc.AsyncIterator[_v1_pb2.Results]]:
-        """Runs each call as if it had been made by itself, with the stream's credentials. Calls are
+        """Runs each call as if it had been made by itself on the stream's connection. Calls are
         independent, and finish in any order. The server's first message has no results: it tells the
         client that the stream works. A call that gets no result may have taken effect.
         """

@@ -168,18 +168,12 @@ class Etcd:
         self._member_index = 0
         self._rng = rng or random.Random()
 
-    async def run_batches(self) -> None:
-        """Batch transactions and reads of one key for members that support it, until cancelled."""
-        async with TaskGroup() as tasks:
-            for member in self._members:
-                tasks.create_task(member.batcher.run())
-
     async def close(self) -> None:
         """Close every channel."""
         if self.encryption is not None:
             await self.encryption.close()
         for member in self._members:
-            await member.channel.close()
+            await member.close()
 
     @property
     def member(self) -> Member:

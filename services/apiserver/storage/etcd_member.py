@@ -1,6 +1,6 @@
 """The connection to one member of the store, which speaks etcd's gRPC API.
 
-Its `Batcher` combines concurrent small calls into one message.
+Its transactions and reads of one key share messages.
 """
 
 import re
@@ -8,10 +8,11 @@ from typing import Any
 
 import grpc
 
-from pybernetes.component.rpc.batches.client import Batcher
+from pybernetes.component.rpc.batches.client import BatchingChannel
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.component.tls import TlsFiles
+from pybernetes.contracts.batched_methods import OF_STORE, STORE_RANGE, STORE_TXN
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
@@ -25,15 +26,19 @@ class Member:
     def __init__(self, address: str, tls: TlsFiles | None, pair: Pair | None) -> None:
         """`pair` selects the gRPC implementation, ours or grpcio; None selects the default."""
         self.address = address
-        self.channel = dial(address, tls, pair=pair)
-        self.kv = pb_grpc.KVStub(self.channel)
-        self.batcher = Batcher(self.channel, tls)
-        self.txn = self.batcher.method("/etcdserverpb.KV/Txn", pb.TxnResponse.FromString)
-        self.get = self.batcher.method("/etcdserverpb.KV/Range", pb.RangeResponse.FromString)
+        channel = dial(address, tls, pair=pair)
+        self._batching = BatchingChannel(channel, OF_STORE)
+        self.kv = pb_grpc.KVStub(channel)
+        self.txn = self._batching.unary_unary(STORE_TXN, bytes, pb.TxnResponse.FromString)
+        self.get = self._batching.unary_unary(STORE_RANGE, bytes, pb.RangeResponse.FromString)
         """A batched Range call, for one key only: a large range would delay the other calls."""
-        self.lease = pb_grpc.LeaseStub(self.channel)
-        self.watch = pb_grpc.WatchStub(self.channel)
-        self.maintenance = pb_grpc.MaintenanceStub(self.channel)
+        self.lease = pb_grpc.LeaseStub(channel)
+        self.watch = pb_grpc.WatchStub(channel)
+        self.maintenance = pb_grpc.MaintenanceStub(channel)
+
+    async def close(self) -> None:
+        """Close the connection."""
+        await self._batching.close()
 
     async def keep_alive(self, request: pb.LeaseKeepAliveRequest, **options: Any) -> bool:
         """Renew a lease once; return whether it exists. Raises AioRpcError."""

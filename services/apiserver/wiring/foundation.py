@@ -101,7 +101,6 @@ async def connect(
         timings=timings,
         encryption=encryption,
     )
-    tasks.create_task(etcd.run_batches(), name="store-batches")
     caches = Caches(etcd, layout, partial(_selectable_fields_of, served))
     closing.push_async_callback(etcd.close)
     worker = join_workers(caches)

@@ -3,8 +3,9 @@
 from functools import partial
 
 from pybernetes.component.metrics import Metrics
+from pybernetes.component.rpc.batches.servicer import serve_batches
 from pybernetes.component.rpc.server import RpcServer
-from pybernetes.contracts import metrics_targets
+from pybernetes.contracts import batched_methods, metrics_targets
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
@@ -144,6 +145,7 @@ def _build_rpc_server(
     )
     objects = ObjectsServicer(operations, gate, streams.extension)
     objects_pb_grpc.add_ObjectsServicer_to_server(objects, rpc.server)
+    serve_batches(rpc, batched_methods.OF_API_SERVER)
     strict_objects = ObjectsServicer(operations, gate, streams.extension, requires_namespace=True)
     typed = TypedServices(schemes.load(), strict_objects, streams, base.nodes)
     rpc.server.add_generic_rpc_handlers([typed])

@@ -23,7 +23,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.signing_requests import ByClient, Refused
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError
-from pybernetes.component.rpc import channel as rpc_channel
+from pybernetes.component.rpc import connections
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts.signers import PREVIOUS_CERTIFICATE
 from pybernetes.formats import yaml_values
@@ -103,7 +103,7 @@ async def renew(
 ) -> None:
     """Rotate both certificates until cancelled, and count failed attempts in `errors`."""
     reloaders = {
-        CLIENT: lambda: rpc_channel.renew(channel),
+        CLIENT: lambda: connections.renew(channel),
         SERVING: lambda: None,  # servers reload the certificate themselves
     }
     async with TaskGroup() as tasks:

@@ -10,9 +10,9 @@ from contextlib import AsyncExitStack, aclosing
 
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component import fault_directory, fault_enforcer
 from pybernetes.component.clock import cluster_clock
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
@@ -35,7 +35,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     clock = cluster_clock()
     rng = random.Random()
-    channel = await resources.enter_async_context(dial(config.apiserver, tls))
+    channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
     progress = Progress()  # tracks pending work, so that clients can wait until there is none
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)
     informers = Informers(client, tasks, managed_fields=False)

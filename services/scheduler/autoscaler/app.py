@@ -9,11 +9,11 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.service_channel import dial_api_server
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.options import ComponentOptions
-from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
@@ -58,7 +58,7 @@ async def start(
     """Start the informers, the providers of nodes, and the loop."""
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     clock = cluster_clock()
-    channel = await resources.enter_async_context(dial(config.apiserver, tls))
+    channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)
     recorder = EventRecorder(client, component=COMPONENT, clock=clock, ids=SystemIds())

@@ -5,6 +5,7 @@ from typing import Any
 
 from pybernetes.component.rpc.batches.servicer import serve_batches
 from pybernetes.component.rpc.server import RpcServer
+from pybernetes.contracts import batched_methods
 from pybernetes.rpc.etcd import (
     election_pb2_grpc,
     lock_pb2_grpc,
@@ -30,12 +31,6 @@ SERVICE_NAMES = (
     election.FULL_NAME,
 )
 
-BATCHED_METHODS = (f"/{kv.FULL_NAME}/Txn", f"/{kv.FULL_NAME}/Range")
-"""The methods whose calls a client may send in batches.
-
-The API server calls them for each write and each consistent read.
-"""
-
 
 def register(
     rpc: RpcServer,
@@ -56,7 +51,7 @@ def register(
     guarded_kv: Any = Guarded(kv.KV, store, tokens)
     # The wrapper takes the place of `self`, so that its guarded methods are the ones registered.
     kv.KV.register(guarded_kv, rpc.server)
-    serve_batches(rpc, BATCHED_METHODS)
+    serve_batches(rpc, batched_methods.OF_STORE)
     watch.Watch(hub, tokens).register(rpc.server)
     servicer: Any = Guarded(
         lambda view: lease.Lease(view, rng),

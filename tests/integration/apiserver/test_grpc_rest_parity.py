@@ -1,4 +1,7 @@
-"""Every resource, subresource and verb is authorized, admitted and audited alike over both APIs."""
+"""Every resource, subresource and verb is authorized, admitted and audited alike over both APIs.
+
+That holds for a gRPC call in a batch too.
+"""
 
 import base64
 import itertools
@@ -12,8 +15,12 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki import issuer
+from pybernetes.component.rpc.batches.messages import headers_of, metadata_of
 from pybernetes.component.rpc.server import STATUS_METADATA_KEY
 from pybernetes.component.tls import TlsFiles
+from pybernetes.contracts import batched_methods
+from pybernetes.rpc.batches import v1_pb2 as batches_pb
+from pybernetes.rpc.batches.v1_pb2_grpc import BatchesStub
 from pybernetes.rpc.etcd import rpc_pb2, rpc_pb2_grpc
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
@@ -35,6 +42,7 @@ METHODS = {"get": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "d
 METHODS |= {"list": "GET", "watch": "GET", "deletecollection": "DELETE"}
 ISSUED_TOKEN = "authentication.kubernetes.io/issued-credential-id"
 COLLECTION_VERBS = ("list", "watch", "deletecollection")
+OBJECTS = "/pybernetes.objects.v1.Objects/"
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 POLICY = {
     "kind": "Policy",
@@ -116,6 +124,21 @@ class Harness:
             return json.loads(dict(error.trailing_metadata())[STATUS_METADATA_KEY])["code"]
         return 200
 
+    def batched(self, call: Call, audit_id: str) -> int:
+        """Like `grpc`, for a call in a batch."""
+        method, request = rpc_of(call)
+        batched_call = batches_pb.Call(
+            method=OBJECTS + method,
+            request=request.SerializeToString(),
+            metadata=headers_of((("audit-id", audit_id), *call.headers)),
+        )
+        batch = batches_pb.Calls(calls=[batched_call])
+        _, answer = BatchesStub(self.channels[call.user]).Exchange(iter([batch]), timeout=60)
+        (result,) = answer.results
+        if not result.code:
+            return 200
+        return json.loads(dict(metadata_of(result.trailing_metadata))[STATUS_METADATA_KEY])["code"]
+
     def send(self, protocol: str, call: Call) -> tuple[str, int, list[Any]]:
         """Return the audit ID, the status code and the admission requests."""
         self.webhook.requests.clear()
@@ -154,8 +177,14 @@ class Harness:
     def compare(self, calls: list[Call]) -> dict[Call, tuple[int, list[Any]]]:
         """Assert that both protocols agree; return the code and admission reviews of each call."""
         sent = {call: (self.send("rest", call), self.send("grpc", call)) for call in calls}
-        audit = self.audit({each[0] for pair in sent.values() for each in pair})
+        batched = {call: self.send("batched", call) for call in calls if can_be_batched(call)}
+        ids = {each[0] for pair in sent.values() for each in pair}
+        audit = self.audit(ids | {each[0] for each in batched.values()})
         differences = []
+        for call, (batched_id, *in_batch) in batched.items():
+            _, (grpc_id, *alone) = sent[call]
+            if (in_batch, audit[batched_id]) != (alone, audit[grpc_id]):
+                differences.append(f"{call}\n  alone {alone}\n  in a batch {in_batch}")
         for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
             expected = (over_rest, audit[rest_id])
             actual = (over_grpc, audit[grpc_id])
@@ -175,6 +204,11 @@ class Harness:
 def channel(files: TlsFiles, port: int) -> grpc.Channel:
     pems = (path.read_bytes() for path in (files.ca, files.key, files.cert))
     return grpc.secure_channel(f"127.0.0.1:{port}", grpc.ssl_channel_credentials(*pems))
+
+
+def can_be_batched(call: Call) -> bool:
+    method, _ = rpc_of(call)
+    return OBJECTS + method in batched_methods.OF_API_SERVER
 
 
 def rpc_of(call: Call) -> tuple[str, Any]:

@@ -1,111 +1,150 @@
-"""The client of the Batches service, which carries many small unary calls on one gRPC stream.
+"""The client of the Batches service: a channel whose small unary calls share a stream.
 
-A call uses the stream while it is open. Otherwise it is made as a plain gRPC call, and asks
-`Batcher.run` to open the stream. So no call waits for the stream, and a server without the service
-needs no special case. When the stream breaks, its calls fail as they would on a broken connection:
-they may have taken effect.
+A call uses the stream if that is open and has room. Otherwise it is made as a plain gRPC call. So
+no call waits for the stream or for another call, and a server without the service needs no special
+case. When the stream breaks, its calls fail as they would on a broken connection: they may have
+taken effect. Only a call that the server says it has not run is made again, as a plain one.
 
-A call is also a plain one while the stream's outbox is full. HTTP/2's flow control then holds it
-back, and nothing of it remains after its deadline.
-
-A stream stays on one connection, which the server closes when the CA of its client certificate is
-removed. So when the certificate is replaced, the stream finishes its calls, and a new one opens.
+A stream stays on one connection, but the channel moves on when it fails over or gets a new
+certificate. The old stream then finishes its calls, and the next call opens a new one.
 """
 
 import asyncio
 import itertools
-from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+import math
+from collections.abc import Awaitable, Callable, Collection
+from typing import Any, Self
 
 import grpc
 
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup, until_tick_s
-from pybernetes.transport.limits import CERTIFICATE_CHECK_S
+from pybernetes.tasks import TaskGroup
+from pybernetes.transport.metadata import Pairs
 from pybernetes.transport.status import CODES
 
-from ...tls import TlsFiles, key_pair
-from ..channel import renew
+from ..connections import connection_of
+from . import CALLS_MAX, messages
 from .outbox import Outbox
 
 REQUEST_BYTES_MAX = 16 << 10
 """A larger request is a plain call. It would gain little, and delay the small ones behind it."""
 
 REOPEN_S = 1.0
-"""The pause after a stream has ended."""
+"""The pause after a stream has ended, before another opens on the same connection."""
 
 UNSUPPORTED_S = 600.0
 """The pause if the server lacks the service; it may be upgraded."""
 
-Response = TypeVar("Response")
 
+class BatchingChannel:
+    """Wraps a channel, and batches the calls of some of its unary methods.
 
-class Batcher:
-    """The batched calls of one channel."""
+    Such a call needs a `timeout`, and can only be awaited. Closing this channel closes the other.
+    """
 
-    def __init__(self, channel: grpc.aio.Channel, tls: TlsFiles | None) -> None:
-        """`tls` is what the channel was dialled with."""
+    def __init__(self, channel: grpc.aio.Channel, method_names: Collection[str]) -> None:
         self._channel = channel
-        self._key_pair = None if tls is None else key_pair(tls.cert, tls.key)
+        self._method_names = method_names
         self._stream: _Stream | None = None
-        self._stream_wanted = asyncio.Event()
+        """The newest stream, whether it is open or not."""
+        self._stream_tasks: set[asyncio.Task[None]] = set()
+        self._is_closed = False
 
-    def method(
-        self, name: str, parse: Callable[[bytes], Response]
-    ) -> Callable[..., Awaitable[Response]]:
-        """Return a function that calls a method with an encoded request and a `timeout`.
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._channel, name)
 
-        Like a stub's method, it raises AioRpcError.
-        """
-        call_plainly: Any = self._channel.unary_unary(name)
+    async def __aenter__(self) -> Self:
+        return self
 
-        async def call(request: bytes, *, timeout: float) -> Response:
-            if self._stream is None or not self._stream.is_open:
-                self._stream_wanted.set()
-            elif len(request) <= REQUEST_BYTES_MAX and self._stream.has_room:
-                return parse(await self._stream.call(name, request, timeout))
-            return parse(await call_plainly(request, timeout=timeout))
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self, grace: float | None = None) -> None:
+        """End the streams, and close the channel; plain calls have `grace` seconds to finish."""
+        self._is_closed = True
+        for task in self._stream_tasks:
+            task.cancel()
+        try:
+            if self._stream_tasks:
+                await asyncio.wait(self._stream_tasks)
+        finally:
+            await self._channel.close(grace)
+
+    def unary_unary(
+        self,
+        method: str,
+        request_serializer: Callable[[Any], bytes] = bytes,
+        response_deserializer: Callable[[bytes], Any] = bytes,
+        **options: Any,
+    ) -> Callable[..., Awaitable[Any]]:
+        """Return a function that calls a method, as a generated stub expects it."""
+        if method not in self._method_names:
+            return self._channel.unary_unary(
+                method, request_serializer, response_deserializer, **options
+            )
+        call_plainly: Any = self._channel.unary_unary(method, **options)
+
+        async def call(
+            message: Any, *, timeout: float, metadata: Pairs = (), wait_for_ready: bool = False
+        ) -> Any:
+            request = request_serializer(message)
+            if len(request) <= REQUEST_BYTES_MAX and (stream := self._usable_stream()):
+                loop = asyncio.get_running_loop()
+                deadline_s = loop.time() + timeout
+                result = await stream.call(method, request, metadata, timeout)
+                if not result.was_refused:
+                    return response_deserializer(_response_of(result))
+                timeout = max(0.0, deadline_s - loop.time())
+            response = await call_plainly(
+                request, timeout=timeout, metadata=metadata, wait_for_ready=wait_for_ready
+            )
+            return response_deserializer(response)
 
         return call
 
-    async def run(self) -> None:
-        """Open the stream whenever calls are made without it, until cancelled."""
-        while True:
-            await self._stream_wanted.wait()
-            stream = _Stream()
-            self._stream = stream
-            await self._run_until_renewal(stream)
-            await asyncio.sleep(UNSUPPORTED_S if stream.is_unsupported else REOPEN_S)
-            self._stream_wanted.clear()
+    def _usable_stream(self) -> "_Stream | None":
+        """Return a stream that can take a call now. Without one, start to open it if it is due."""
+        connection = connection_of(self._channel)
+        stream = self._stream
+        if stream is not None:
+            if stream.connection is connection and not stream.is_due_to_reopen:
+                return stream if stream.has_room else None
+            stream.retire()
+            self._stream = None
+        if connection is not None and not self._is_closed:
+            self._open_stream(connection)
+        return None
 
-    async def _run_until_renewal(self, stream: "_Stream") -> None:
-        """Run a stream until it ends, or until the client certificate is replaced."""
-        credentials = self._read_credentials()
-        async with TaskGroup() as tasks:
-            running = tasks.create_task(stream.run(self._channel))
-            while not running.done() and self._read_credentials() == credentials:
-                await asyncio.wait([running], timeout=until_tick_s(CERTIFICATE_CHECK_S))
-            await stream.drain()
-            running.cancel()
-        if self._read_credentials() != credentials:
-            renew(self._channel)  # reconnect, or the next stream could use the old connection
+    def _open_stream(self, connection: object) -> None:
+        self._stream = _Stream(self._channel, connection)
+        task = asyncio.get_running_loop().create_task(self._stream.run(), name="batches")
+        self._stream_tasks.add(task)
+        task.add_done_callback(self._on_stream_done)
 
-    def _read_credentials(self) -> tuple[bytes, bytes] | None:
-        """Return the client's current certificate and key."""
-        return None if self._key_pair is None else self._key_pair.newest()
+    def _on_stream_done(self, task: "asyncio.Task[None]") -> None:
+        """Forget a stream's task, and raise its exception so that the event loop logs it."""
+        self._stream_tasks.discard(task)
+        if not task.cancelled():
+            task.result()
 
 
 class _Stream:
-    """One gRPC stream of batches, and the calls on it that still wait for their results."""
+    """One gRPC stream of batches, and the calls on it that still wait for their results.
 
-    def __init__(self) -> None:
-        self.is_open = False
-        self.is_unsupported = False
+    It is open from the server's first message until it ends or is retired.
+    """
+
+    def __init__(self, channel: grpc.aio.Channel, connection: object) -> None:
+        self.connection = connection
         self._loop = asyncio.get_running_loop()
+        self._opened_s = self._loop.time()
+        self._exchange: Any = pb_grpc.BatchesStub(channel).Exchange()
+        self._is_open = False
+        self._is_retired = False
+        self._reopens_s = math.inf
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
-        """The calls not yet sent. `take` waits for some, and returns them as one batch."""
         self._result_futures: dict[int, asyncio.Future[pb.Result]] = {}
         self._server_time_s = 0.0
         """The server's clock when it sent its last message."""
@@ -114,87 +153,112 @@ class _Stream:
 
     @property
     def has_room(self) -> bool:
-        """Whether the server reads fast enough for the stream to take another call."""
-        return not self._outbox.is_full
+        """Whether the server would start another call without waiting for earlier ones."""
+        has_free_slot = len(self._result_futures) < CALLS_MAX
+        return self._is_open and has_free_slot and not self._outbox.is_full
 
-    async def call(self, method: str, request: bytes, timeout_s: float) -> bytes:
-        """Make one call and return its encoded response. Raises AioRpcError."""
+    @property
+    def is_due_to_reopen(self) -> bool:
+        """Whether the stream has ended, and the pause after it is over."""
+        return not self._is_open and self._loop.time() >= self._reopens_s
+
+    def retire(self) -> None:
+        """End the stream as soon as its calls have their results or have timed out."""
+        self._is_retired = True
+        if not self._result_futures:
+            self._exchange.cancel()
+
+    async def call(
+        self, method: str, request: bytes, metadata: Pairs, timeout_s: float
+    ) -> pb.Result:
+        """Make one call, and return its result."""
         started_s = self._loop.time()
-        deadline_s = started_s + timeout_s + self._clock_offset_s  # by the server's clock
         call_id = next(self._ids)
+        call = pb.Call(
+            id=call_id,
+            method=method,
+            request=request,
+            deadline_s=started_s + timeout_s + self._clock_offset_s,
+            timeout_s=timeout_s,
+            metadata=messages.headers_of(metadata) if metadata else None,
+        )
         future: asyncio.Future[pb.Result] = self._loop.create_future()
         self._result_futures[call_id] = future
-        call = pb.Call(id=call_id, method=method, request=request, deadline_s=deadline_s)
         self._outbox.put(call, len(request))
         try:
             async with asyncio.timeout(timeout_s):
                 result = await future
         except TimeoutError:
-            raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
+            return messages.failure(call_id, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
         finally:
             del self._result_futures[call_id]
             if future.cancelled():  # by the timeout or the caller; tell the server to stop
                 self._outbox.put(pb.Call(id=call_id, is_cancellation=True), size_bytes=0)
+            if self._is_retired:
+                self.retire()
         # The result's batch has just set `_server_time_s`, which gives a fresh estimate.
         self._clock_offset_s = self._server_time_s - started_s
-        if result.code:
-            raise _rpc_error(CODES[result.code], result.details)
-        return result.response
+        return result
 
-    async def run(self, channel: grpc.aio.Channel) -> None:
-        """Open the stream, and return when it ends."""
-        exchange = pb_grpc.BatchesStub(channel).Exchange()
+    async def run(self) -> None:
+        """Send calls and deliver results, until the stream ends."""
         details = "the stream of batches has ended"
+        pause_s = REOPEN_S
         async with TaskGroup() as tasks:
-            sender = tasks.create_task(self._send_calls(exchange))
+            sender = tasks.create_task(self._send_calls())
             try:
-                await self._receive_results(exchange)
+                await self._receive_results()
             except grpc.aio.AioRpcError as error:
                 details = error.details() or details
-                self.is_unsupported = error.code() is grpc.StatusCode.UNIMPLEMENTED
+                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                    pause_s = UNSUPPORTED_S
             finally:
                 sender.cancel()
-                exchange.cancel()
-                self._fail_calls(details)
+                self._exchange.cancel()
+                self._is_open = False
+                self._reopens_s = self._loop.time() + pause_s
+                # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could
+                # mistake another status for the server's answer to its own request.
+                for call_id in self._result_futures:
+                    self._deliver(messages.failure(call_id, grpc.StatusCode.UNAVAILABLE, details))
 
-    async def drain(self) -> None:
-        """Take no more calls, and wait until each has a result or has timed out."""
-        self.is_open = False
-        if self._result_futures:
-            await asyncio.wait(self._result_futures.values())
-
-    async def _send_calls(self, exchange: Any) -> None:
+    async def _send_calls(self) -> None:
         try:
             while True:
-                await exchange.write(pb.Calls(calls=await self._outbox.take()))
+                await self._exchange.write(pb.Calls(calls=await self._outbox.take()))
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            self.is_open = False  # reading fails too, which ends the stream
+            self._is_open = False  # reading fails too, which ends the stream
 
-    async def _receive_results(self, exchange: Any) -> None:
-        opened_s = self._loop.time()
-        greeting = await exchange.read()  # the server's first message tells its time
+    async def _receive_results(self) -> None:
+        greeting = await self._exchange.read()  # the server's first message tells its time
         if greeting is grpc.aio.EOF:
             return
-        self._clock_offset_s = greeting.now_s - opened_s
-        self.is_open = True
-        while (batch := await exchange.read()) is not grpc.aio.EOF:
+        self._clock_offset_s = greeting.now_s - self._opened_s
+        self._is_open = True
+        while (batch := await self._exchange.read()) is not grpc.aio.EOF:
             self._server_time_s = batch.now_s
             for result in batch.results:
+                if result.was_refused:
+                    self._is_open = False
                 self._deliver(result)
+            if batch.is_last:
+                for call_id in self._result_futures:
+                    self._deliver(pb.Result(id=call_id, was_refused=True))
+                return
 
     def _deliver(self, result: pb.Result) -> None:
         future = self._result_futures.get(result.id)
         if future is not None and not future.done():  # otherwise its caller has given up
             future.set_result(result)
 
-    def _fail_calls(self, details: str) -> None:
-        self.is_open = False
-        # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could mistake
-        # another status for the server's answer to its own request.
-        unavailable, _ = grpc.StatusCode.UNAVAILABLE.value
-        for call_id in self._result_futures:
-            self._deliver(pb.Result(id=call_id, code=unavailable, details=details))
 
-
-def _rpc_error(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
-    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
+def _response_of(result: pb.Result) -> bytes:
+    """Return a result's response. Raises AioRpcError, as a plain call does."""
+    if result.code:
+        raise grpc.aio.AioRpcError(
+            CODES[result.code],
+            grpc.aio.Metadata(*messages.metadata_of(result.initial_metadata)),
+            grpc.aio.Metadata(*messages.metadata_of(result.trailing_metadata)),
+            result.details,
+        )
+    return result.response

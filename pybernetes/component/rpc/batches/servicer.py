@@ -1,11 +1,16 @@
-"""The server of the Batches service, which carries many small unary calls on one gRPC stream.
+"""The server of the Batches service.
 
-Each call runs in its own task, with the same handler and counters as a plain gRPC call.
+Each call runs in its own task, with the handler, the errors and the counters of a plain gRPC call.
+
+A stream is *open* until its client half-closes it or the server starts to shut down. It then
+finishes the calls that run, refuses any others, and ends with a message that says so.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection
-from typing import Any, NoReturn, cast
+import math
+from collections.abc import AsyncIterator, Collection
+from functools import partial
+from typing import Any, cast
 
 import grpc
 
@@ -13,13 +18,13 @@ from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method
-from pybernetes.transport.status import RpcStatus
+from pybernetes.transport.status import CODES, RpcStatus
 
-from ..server import Context, RpcServer, failure
+from ..server import Context, RpcServer
+from . import CALLS_MAX
+from .context import CallContext, Caller
+from .messages import failure, headers_of
 from .outbox import Outbox
-
-CALLS_MAX = 512
-"""The limit on one stream's calls whose results are not sent yet. Further calls wait."""
 
 UNSENT_BYTES_MAX = 64 << 20
 """The limit on one stream's unsent results.
@@ -47,129 +52,165 @@ class _Servicer:
         self._methods = methods
 
     async def Exchange(self, batches: AsyncIterator[pb.Calls], context: Context) -> None:
-        await _Exchange(self._method_of, context).serve(batches)
-
-    def _method_of(self, call: pb.Call) -> Method:
-        # A call that the shutdown cuts off would have an unknown outcome, so refuse new ones.
-        if self._rpc.health.is_draining:
-            raise RpcStatus(grpc.StatusCode.UNAVAILABLE, "the server is shutting down")
-        if call.method not in self._methods:
-            supported = ", ".join(self._methods)
-            raise RpcStatus(grpc.StatusCode.UNIMPLEMENTED, f"only {supported} can be batched")
-        return self._methods[call.method]
+        await _Exchange(self._rpc, self._methods, context).serve(batches)
 
 
 class _Exchange:
-    """Serves one client's stream.
+    """Serves one client's stream."""
 
-    Each call holds one of CALLS_MAX slots until its result is sent, or until it is cancelled.
-    """
-
-    def __init__(self, method_of: Callable[[pb.Call], Method], context: Context) -> None:
-        self._method_of = method_of
+    def __init__(self, rpc: RpcServer, methods: dict[str, Method], context: Context) -> None:
+        self._rpc = rpc
+        self._methods = methods
         self._stream_context = context
-        self._call_context = _CallContext(context)
+        self._caller = Caller(context)
         self._now_s = asyncio.get_running_loop().time
         self._outbox = Outbox[pb.Result]()
-        self._slots = asyncio.Semaphore(CALLS_MAX)
-        self._task_by_call_id: dict[int, asyncio.Task[None]] = {}
+        self._running: dict[int, asyncio.Task[None]] = {}
+        """The calls without a result, by ID."""
+        self._unsent_count = 0
+        """The results in the outbox, and those that are being written."""
+        self._has_fewer_calls = asyncio.Event()
 
     async def serve(self, batches: AsyncIterator[pb.Calls]) -> None:
-        """Serve until the client has half-closed the stream and has all results."""
+        """Serve until the stream is no longer open, and all results are sent."""
         # This empty message tells the client that the stream is open. It carries the server's
         # clock, against which the client states its deadlines.
         await self._stream_context.write(pb.Results(now_s=self._now_s()))
         async with TaskGroup() as tasks:
             sender = tasks.create_task(self._send_results())
-            async for batch in batches:
-                for call in batch.calls:
-                    if call.is_cancellation:
-                        self._cancel(call.id)
-                    else:
-                        await self._slots.acquire()
-                        await self._outbox.wait_for_room()
-                        self._task_by_call_id[call.id] = tasks.create_task(
-                            self._run_and_queue_result(call)
-                        )
-            for _ in range(CALLS_MAX):  # all slots are free once the last result is sent
-                await self._slots.acquire()
-            sender.cancel()
+            receiver = tasks.create_task(self._receive_calls(batches, tasks))
+            shutdown = tasks.create_task(self._rpc.health.draining.wait())
+            await asyncio.wait([receiver, shutdown], return_when=asyncio.FIRST_COMPLETED)
+            await self._wait_for_fewer_calls_than(1)
+            for task in (sender, receiver, shutdown):
+                task.cancel()
+        if self._rpc.health.draining.is_set():
+            await self._stream_context.write(pb.Results(now_s=self._now_s(), is_last=True))
+
+    async def _wait_for_fewer_calls_than(self, limit: int) -> None:
+        """Wait until fewer calls than `limit` run or have an unsent result."""
+        while len(self._running) + self._unsent_count >= limit:
+            self._has_fewer_calls.clear()
+            await self._has_fewer_calls.wait()
+
+    async def _receive_calls(
+        self, batches: AsyncIterator[pb.Calls], tasks: asyncio.TaskGroup
+    ) -> None:
+        async for batch in batches:
+            arrived_s = self._now_s()
+            for call in batch.calls:
+                if call.is_cancellation:
+                    self._cancel(call.id)
+                    continue
+                await self._wait_for_fewer_calls_than(CALLS_MAX)
+                await self._outbox.wait_for_room()
+                if refusal := self._refusal_of(call):
+                    self._queue(refusal)
+                else:
+                    running = self._run(call, _deadline_of(call, arrived_s))
+                    self._running[call.id] = tasks.create_task(running)
+
+    def _refusal_of(self, call: pb.Call) -> pb.Result | None:
+        """Return the result of a call that must not start."""
+        # A call that the shutdown cuts off would have an unknown outcome, so refuse new ones.
+        if self._rpc.health.draining.is_set():
+            result = failure(call.id, grpc.StatusCode.UNAVAILABLE, "the server is shutting down")
+            result.was_refused = True
+            return result
+        if call.method not in self._methods:
+            details = f"only {', '.join(self._methods)} can be batched"
+            return failure(call.id, grpc.StatusCode.UNIMPLEMENTED, details)
+        if call.id in self._running:
+            return failure(call.id, grpc.StatusCode.INVALID_ARGUMENT, "a running call has this ID")
+        return None
 
     def _cancel(self, call_id: int) -> None:
-        if task := self._task_by_call_id.pop(call_id, None):
+        task = self._running.get(call_id)
+        if task is not None and not task.cancelling():
+            # The call counts until its task has ended, or cancellations would evade CALLS_MAX.
+            task.add_done_callback(partial(self._on_cancelled, call_id))
             task.cancel()
-            self._slots.release()
+
+    def _on_cancelled(self, call_id: int, task: "asyncio.Task[None]") -> None:
+        if self._running.get(call_id) is task:  # otherwise it has finished after all
+            del self._running[call_id]
+            self._has_fewer_calls.set()
+
+    def _queue(self, result: pb.Result) -> None:
+        self._unsent_count += 1
+        self._outbox.put(result, len(result.response) + len(result.details))
 
     async def _send_results(self) -> None:
         while True:
             results = await self._outbox.take()
             await self._stream_context.write(pb.Results(results=results, now_s=self._now_s()))
-            for _ in results:
-                self._slots.release()
+            self._unsent_count -= len(results)
+            self._has_fewer_calls.set()
 
-    async def _run_and_queue_result(self, call: pb.Call) -> None:
-        try:
-            response = await self._call_handler_and_count(self._method_of(call), call)
-            self._require_room_for(response)
-        except RpcStatus as status:
-            code_number, _code_name = status.code.value
-            result = pb.Result(id=call.id, code=code_number, details=status.details)
-            self._outbox.put(result, size_bytes=len(status.details))
-        else:
-            self._outbox.put(pb.Result(id=call.id, response=response), size_bytes=len(response))
-        self._task_by_call_id.pop(call.id, None)
-
-    def _require_room_for(self, response: bytes) -> None:
-        """Raise UNAVAILABLE, which means that the call may have taken effect, at the limit."""
-        if self._outbox.size_bytes >= UNSENT_BYTES_MAX and len(response) > SMALL_RESPONSE_BYTES:
-            unread_mib = UNSENT_BYTES_MAX >> 20
-            raise RpcStatus(
-                grpc.StatusCode.UNAVAILABLE,
-                f"the response was dropped: {unread_mib} MiB of earlier ones are unread",
-            )
-
-    async def _call_handler_and_count(self, method: Method, call: pb.Call) -> bytes:
+    async def _run(self, call: pb.Call, deadline_s: float | None) -> None:
+        """Run and count a call, and queue its result."""
+        method = self._methods[call.method]
         method.started += 1
         code = grpc.StatusCode.CANCELLED
         try:
-            response = await self._call_handler(method, call)
-            code = grpc.StatusCode.OK
-        except RpcStatus as status:
-            code = status.code
-            raise
+            result = await self._result_of(method, call, deadline_s)
+            code = CODES[result.code]
         finally:
             method.count_finished(code)
-        return response
+        if self._outbox.size_bytes >= UNSENT_BYTES_MAX:
+            result = _without_large_response(call, result)
+        del self._running[call.id]
+        self._queue(result)
 
-    async def _call_handler(self, method: Method, call: pb.Call) -> bytes:
-        """Run a call's handler. Raises RpcStatus."""
+    async def _result_of(
+        self, method: Method, call: pb.Call, deadline_s: float | None
+    ) -> pb.Result:
+        """Run a call's handler, and return its response or its error."""
         try:
-            deadline_s = call.deadline_s if call.deadline_s > 0 else None  # 0 means not set
-            # `timeout_at` alone would let the handler of an expired call start.
-            if deadline_s is not None and deadline_s <= self._now_s():
-                raise TimeoutError
-            async with asyncio.timeout_at(deadline_s):
-                response = await method.handler_function(
-                    method.parse(call.request), self._call_context
-                )
-            return cast("bytes", method.format(response))
-        except TimeoutError:
-            raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
-        except RpcStatus:
-            raise
+            context = CallContext(self._caller, call.metadata)
+        except RpcStatus as status:
+            return failure(call.id, status.code, status.details)
+        try:
+            response = await self._call_handler(method, call, context, deadline_s)
+        except RpcStatus as status:
+            result = failure(call.id, status.code, status.details)
         except Exception as error:
-            code, details, _metadata = failure(error, method.name)
-            raise RpcStatus(code, details) from None
+            result = failure(call.id, *self._rpc.on_error(error, method.name))
+        else:
+            result = pb.Result(id=call.id, response=response)
+        if context.initial_metadata:
+            result.initial_metadata.extend(headers_of(context.initial_metadata))
+        return result
+
+    async def _call_handler(
+        self, method: Method, call: pb.Call, context: CallContext, deadline_s: float | None
+    ) -> bytes:
+        """Return the encoded response. Raises RpcStatus, or the handler's exception."""
+        # `timeout_at` alone would let the handler of an expired call start.
+        if deadline_s is None or deadline_s > self._now_s():
+            try:
+                async with asyncio.timeout_at(deadline_s) as timeout:
+                    response = await method.handler_function(method.parse(call.request), context)
+                return cast("bytes", method.format(response))
+            except TimeoutError:
+                if not timeout.expired():  # the handler's own
+                    raise
+        raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
 
-class _CallContext:
-    """The stream's context, in which `abort` ends only one call."""
+def _deadline_of(call: pb.Call, arrived_s: float) -> float | None:
+    """Return the earlier of a call's two time limits; None if it has neither."""
+    deadline_s = math.inf
+    if call.deadline_s > 0:
+        deadline_s = call.deadline_s
+    if call.timeout_s > 0:
+        deadline_s = min(deadline_s, arrived_s + call.timeout_s)
+    return None if deadline_s == math.inf else deadline_s
 
-    def __init__(self, context: Context) -> None:
-        self._stream_context = context
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._stream_context, name)
-
-    async def abort(self, code: grpc.StatusCode, details: str = "") -> NoReturn:
-        raise RpcStatus(code, details)
+def _without_large_response(call: pb.Call, result: pb.Result) -> pb.Result:
+    """Replace a large response with UNAVAILABLE, which means that the call may have had effect."""
+    if len(result.response) <= SMALL_RESPONSE_BYTES:
+        return result
+    details = f"the response was dropped: {UNSENT_BYTES_MAX >> 20} MiB of earlier ones are unread"
+    return failure(call.id, grpc.StatusCode.UNAVAILABLE, details)

@@ -10,20 +10,24 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.rpc.batches import servicer
-from pybernetes.component.rpc.batches.client import REQUEST_BYTES_MAX, Batcher
+from pybernetes.component.rpc.batches import CALLS_MAX, servicer
+from pybernetes.component.rpc.batches.client import REQUEST_BYTES_MAX, BatchingChannel
+from pybernetes.component.rpc.batches.context import CallContext
 from pybernetes.component.rpc.batches.outbox import (
     BATCH_BYTES,
     FULL_BYTES,
     ITEM_OVERHEAD_BYTES,
     Outbox,
 )
-from pybernetes.component.rpc.batches.servicer import CALLS_MAX, serve_batches
+from pybernetes.component.rpc.batches.servicer import serve_batches
 from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.connections import fail_over
 from pybernetes.component.rpc.server import RpcServer, peer_identity
 from pybernetes.component.rpc.transports import Pair
+from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
+from pybernetes.transport import targets
 from tests.support.relay import Relay
 
 ECHO = "/Test/Echo"
@@ -35,6 +39,7 @@ class Lab:
 
     def __init__(self, server_pair, tls, *, serves_batches):
         self.rpc = RpcServer("127.0.0.1:0", tls, pair=server_pair)
+        self.requests = []
         self.entered = asyncio.Event()
         self.released = asyncio.Event()
         self.cancelled = asyncio.Event()
@@ -44,8 +49,15 @@ class Lab:
             serve_batches(self.rpc, [ECHO])
 
     async def echo(self, request, context):
-        if request.startswith(b"how"):  # a plain call has its own deadline
-            return b"batched" if context.time_remaining() is None else b"plain"
+        self.requests.append(request)
+        if request.startswith(b"how"):
+            return b"batched" if isinstance(context, CallContext) else b"plain"
+        if request == b"metadata":
+            own = [pair for pair in context.invocation_metadata() if pair[0].startswith("x-")]
+            await context.send_initial_metadata(own)
+            raise NotFound("no such thing")
+        if request == b"own timeout":
+            raise TimeoutError
         if request == b"who":
             return peer_identity(context).groups[0].encode()
         if request.startswith(b"refuse"):
@@ -93,17 +105,12 @@ async def running(pairs, *, serves_batches=True, tls=None):
     lab.link = Relay(f"127.0.0.1:{await lab.rpc.start()}")
     await lab.link.listen()
     try:
-        async with (
-            dial(lab.link.address, tls, pair=client_pair) as lab.channel,
-            asyncio.TaskGroup() as tasks,
-        ):
-            batcher = Batcher(lab.channel, tls)
-            lab.method = batcher.method(ECHO, bytes)
-            batching = tasks.create_task(batcher.run())
+        lab.channel = dial(lab.link.address, tls, pair=client_pair)
+        async with BatchingChannel(lab.channel, [ECHO]) as batching:
+            lab.method = batching.unary_unary(ECHO)
             if serves_batches:
                 await lab.call_until(b"batched")
             yield lab
-            batching.cancel()
     finally:
         await lab.link.close()
         await lab.rpc.drain(0)
@@ -159,9 +166,9 @@ async def test_stream_moves_to_a_renewed_certificate_and_loses_no_call(pairs, tm
         blocked = await lab.start_blocked_call()
         issue(ca, "client", ("new",), ("127.0.0.1", "localhost"), tmp_path)
         await lab.call_until(b"plain")
+        await lab.call_until(b"batched")
         lab.released.set()
         assert await blocked == b"block"
-        await lab.call_until(b"batched")
         assert await lab.call(b"who") == b"new"
 
 
@@ -171,6 +178,7 @@ async def test_timeout_or_crash_fails_only_its_own_call(pairs):
         code, _ = await lab.call(b"block", timeout_s=0.01)
         assert code == "DEADLINE_EXCEEDED"
         assert await lab.call(b"crash") == ("INTERNAL", "internal error")
+        assert await lab.call(b"own timeout") == ("INTERNAL", "internal error")
         lab.released.set()
         assert await blocked == b"block"
 
@@ -200,9 +208,129 @@ async def test_draining_server_finishes_its_calls_and_starts_no_more(pairs):
     async with running(pairs) as lab:
         blocked = await lab.start_blocked_call()
         lab.rpc.health.end()
-        assert await lab.call(b"late") == ("UNAVAILABLE", "the server is shutting down")
+        assert await lab.call(b"how") == b"plain"
         lab.released.set()
         assert await blocked == b"block"
+
+
+async def test_draining_server_ends_an_idle_stream_and_says_that_no_call_is_lost(pairs):
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange()
+        await exchange.read()
+        lab.rpc.health.end()
+        assert (await exchange.read()).is_last
+        assert await exchange.read() is grpc.aio.EOF
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", range(5))
+async def test_no_call_runs_twice_when_the_server_starts_to_drain(pairs, seed):
+    """A call is made again only if it has not run, and fails only with an unknown outcome."""
+    rng = random.Random(seed)
+    results = []
+
+    async def call_repeatedly(lab, client):
+        for number in range(30):
+            if (client, number) == last_before_drain:
+                lab.rpc.health.end()
+            request = b"%d-%d" % (client, number)
+            results.append((request, await lab.call(request)))
+
+    last_before_drain = rng.randrange(8), rng.randrange(30)
+    async with running(pairs) as lab:
+        lab.requests.clear()
+        await asyncio.gather(*(call_repeatedly(lab, client) for client in range(8)))
+    assert len(lab.requests) == len(set(lab.requests))
+    assert {result[0] for request, result in results if result != request} <= {"UNAVAILABLE"}
+    assert {request for request, result in results if result == request} <= set(lab.requests)
+
+
+@pytest.mark.sampled
+async def test_calls_beyond_the_limit_of_a_stream_do_not_wait_for_the_others(pairs):
+    async with running(pairs) as lab:
+        calls = [asyncio.ensure_future(lab.call(b"block")) for _ in range(CALLS_MAX)]
+        await lab.entered.wait()
+        assert await lab.call(b"how") == b"plain"
+        lab.released.set()
+        assert set(await asyncio.gather(*calls)) == {b"block"}
+
+
+async def test_metadata_and_errors_are_those_of_a_plain_call(pairs):
+    metadata = (("x-a", "1"), ("x-a", "2"), ("x-b-bin", b"\x00\xff"))
+
+    async def error_of(method):
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await method(b"metadata", timeout=WAIT_S, metadata=metadata)
+        error = raised.value
+        initial = tuple(error.initial_metadata())
+        return error.code(), error.details(), initial, tuple(error.trailing_metadata())
+
+    async with running(pairs) as lab:
+        batched = await error_of(lab.method)
+        assert batched == await error_of(lab.channel.unary_unary(ECHO))
+    assert batched[:3] == (grpc.StatusCode.NOT_FOUND, "no such thing", metadata)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("metadata", "code"),
+    [
+        ([("X-Upper", "a")], "INVALID_ARGUMENT"),
+        ([(":path", "/other")], "INVALID_ARGUMENT"),
+        ([("x-a", "two\nlines")], "INVALID_ARGUMENT"),
+        ([("x-a", "a" * (64 << 10))], "RESOURCE_EXHAUSTED"),
+        ([("x", "")] * 2049, "RESOURCE_EXHAUSTED"),
+    ],
+)
+async def test_metadata_that_a_plain_call_cannot_carry_is_refused(pairs, metadata, code):
+    async with running(pairs) as lab:
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await lab.method(b"refused", timeout=WAIT_S, metadata=metadata)
+        assert (raised.value.code().name, b"refused" in lab.requests) == (code, False)
+        assert await lab.call(b"how") == b"batched"
+
+
+async def test_timeout_applies_on_the_server_even_if_the_deadline_is_later(pairs):
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange()
+        later_s = (await exchange.read()).now_s + 3600
+        call = pb.Call(id=1, method=ECHO, request=b"block", deadline_s=later_s, timeout_s=0.01)
+        await exchange.write(pb.Calls(calls=[call]))
+        (result,) = (await exchange.read()).results
+    assert result.details == "Deadline Exceeded"
+
+
+async def test_id_of_a_running_call_is_refused(pairs):
+    async with running(pairs) as lab:
+        exchange = pb_grpc.BatchesStub(lab.channel).Exchange()
+        await exchange.read()
+        await exchange.write(pb.Calls(calls=[pb.Call(id=1, method=ECHO, request=b"block")] * 2))
+        (result,) = (await exchange.read()).results
+    assert result.details == "a running call has this ID"
+
+
+@pytest.mark.sampled
+async def test_stream_follows_a_failover_and_finishes_its_calls(pairs, monkeypatch):
+    monkeypatch.setattr(targets, "MIN_CONNECTION_AGE_S", 0)
+    client_pair, server_pair = pairs
+    first = Lab(server_pair, None, serves_batches=True)
+    second = Lab(server_pair, None, serves_batches=True)
+    addresses = [f"127.0.0.1:{await lab.rpc.start()}" for lab in (first, second)]
+    channel = dial(",".join(addresses), None, pair=client_pair)
+    async with BatchingChannel(channel, [ECHO]) as batching:
+        first.method = batching.unary_unary(ECHO)
+        await first.call_until(b"batched")
+        used, other = (first, second) if first.requests else (second, first)
+        used.method = first.method
+        blocked = await used.start_blocked_call()
+        fail_over(batching)
+        await used.call(b"moved")
+        await used.call_until(b"batched")
+        used.released.set()
+        assert await blocked == b"block"
+    assert (used.requests[-1], other.requests[0]) == (b"block", b"moved")
+    for lab in (first, second):
+        await lab.rpc.drain(0)
 
 
 @pytest.mark.sampled

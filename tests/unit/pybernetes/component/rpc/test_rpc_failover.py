@@ -6,7 +6,8 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.component.rpc.channel import dial, fail_over
+from pybernetes.component.rpc.channel import dial
+from pybernetes.component.rpc.connections import fail_over
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.rpc.objects import v1_pb2, v1_pb2_grpc
