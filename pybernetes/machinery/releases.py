@@ -78,9 +78,17 @@ class Release:
             for feature in (*table.releases, *table.gates.values())
         }
 
+    @cached_property
+    def _missing_parts(self) -> dict[str, list[str]]:
+        parts: dict[str, list[str]] = {}
+        for feature in self.missing:
+            for key, entries in feature.lists.items():
+                parts.setdefault(key, []).extend(entries)
+        return parts
+
     def without(self, key: str) -> list[str]:
         """Return the parts of the API that this release lacks, of one sort such as `fields`."""
-        return [entry for feature in self.missing for entry in feature.lists.get(key, ())]
+        return list(self._missing_parts.get(key, ()))
 
     def disables(self, gate: str) -> bool:
         """Whether a feature is missing from this release.

@@ -67,6 +67,9 @@ def parse(text: str) -> Reference:
 
 def means_latest(text: str) -> bool:
     """Return whether a reference is well formed, and has or implies the tag `latest`."""
+    _, _, last_component = text.rpartition("/")
+    if ":" in last_component and f":{DEFAULT_TAG}" not in text:  # the usual case needs no parsing
+        return False
     try:
         return _split(text).tag == DEFAULT_TAG
     except ValueError:

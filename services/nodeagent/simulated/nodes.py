@@ -7,6 +7,7 @@ API, and serves no logs or metrics.
 """
 
 import asyncio
+import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
@@ -34,6 +35,8 @@ from .workers import work
 WORKERS: Final = 64
 """Concurrent writes: as many as the scheduler's, so that new nodes keep up with pending pods."""
 BEATS_PER_SILENCE: Final = 3
+SLOTS_PER_PERIOD: Final = 100
+"""Heartbeats are due only at this many instants of their period, so that they share messages."""
 UNREACHABLE_LEASE_S: Final = 1
 """The Lease duration of an unreachable node, so that the default grace period applies."""
 
@@ -169,7 +172,7 @@ class Nodes:
         except AlreadyExists:
             return  # the informer will deliver it
         # Renew at once, or the node is soon marked NotReady.
-        self._next_beat_s[name] = self._random_beat_s()
+        self._next_beat_s[name] = self._beat_after_s(periods=self._rng.random())
         await self._renew_lease(node, self._settings.silence_s, is_new=True)
 
     async def _register_again(self, name: str) -> None:
@@ -269,14 +272,19 @@ class Nodes:
             await self._renew_lease(
                 node, self._settings.silence_s, is_new=not node.status.conditions
             )
-            next_s = now_s + self._settings.silence_s / BEATS_PER_SILENCE
-            self._next_beat_s[name] = self._random_beat_s() if is_first else next_s
+            periods = self._rng.random() if is_first else 1
+            self._next_beat_s[name] = self._beat_after_s(periods)
         self._queue.recheck_after(name, self._next_beat_s[name] - now_s)
 
-    def _random_beat_s(self) -> float:
-        """Return a random time for a node's second heartbeat, which spreads the load."""
+    def _beat_after_s(self, periods: float) -> float:
+        """Return the time of a heartbeat that is due in some part of a period, or in a whole one.
+
+        A node's second heartbeat comes after a random part, which spreads the load.
+        """
         period_s = self._settings.silence_s / BEATS_PER_SILENCE
-        return self._clock.monotonic_s() + period_s * self._rng.random()
+        slot_s = period_s / SLOTS_PER_PERIOD
+        due_s = self._clock.monotonic_s() + periods * period_s
+        return math.floor(due_s / slot_s) * slot_s
 
     async def _renew_lease(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
         """Renew a node's Lease, creating it if necessary. With `is_new`, try creating it first."""

@@ -101,7 +101,7 @@ class _Written(Struct, frozen=True, gc=False):
 class TrackedPod:
     """The state kept for each pod."""
 
-    __slots__ = ("boot", "changes_at", "name", "namespace", "node", "offset", "revision", "usage")
+    __slots__ = ("boot", "changes_at", "is_deleted", "name", "namespace", "node", "offset", "revision", "usage")
 
     def __init__(self, pod: Pod, offset: int | None) -> None:
         self.namespace = intern(pod.metadata.namespace)
@@ -116,6 +116,8 @@ class TrackedPod:
         self.usage = NO_USAGE
         self.changes_at: datetime | None = None
         """The time of the next scheduled transition."""
+        self.is_deleted = False
+        """Whether our DELETE has succeeded. The pod may still change, and finalizers keep it."""
 
     def has_seen(self, pod: Pod, boot: str) -> bool:
         """Return whether this version of the pod has been handled during this boot of its node."""
@@ -296,14 +298,21 @@ class Pods:
         if should_delete and not self._nodes.is_reachable(tracked.node):
             self._postpone(tracked)
         elif should_delete:
-            with suppress(NotFound):
-                await self._client.delete(
-                    Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
-                )
+            await self._delete_once(uid, tracked)
         elif state.changes_at not in (None, tracked.changes_at):
             # There is a next transition, and no timer has been set for it yet.
             self._delayed.add(uid, (state.changes_at - now).total_seconds())
         tracked.changes_at = state.changes_at
+
+    async def _delete_once(self, uid: str, tracked: TrackedPod) -> None:
+        """Delete a stopped pod. That first changes the pod, which must not cause another DELETE."""
+        if tracked.is_deleted:
+            return
+        with suppress(NotFound):
+            await self._client.delete(
+                Pod, tracked.name, tracked.namespace, uid=uid, grace_period_s=0
+            )
+        tracked.is_deleted = True
 
     def _postpone(self, tracked: TrackedPod) -> None:
         """Leave a pod as it is until its node is reachable again."""

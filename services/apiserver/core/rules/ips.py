@@ -65,7 +65,7 @@ def address_errors(text: str, canonical: bool) -> tuple[str, ...]:
         return (_NOT_AN_IP,)
     if _strip_leading_zeros(text) != text:
         return ("must not have leading 0s",)
-    if parsed != parse(text):
+    if isinstance(parsed, IPv6Address) and parsed.ipv4_mapped is not None:
         return ("must not be an IPv4-mapped IPv6 address",)
     if canonical and str(parsed) != text:
         return (f'must be in canonical form ("{parsed}")',)
