@@ -21,9 +21,9 @@ NODES ?= 2
 RUNTIME ?= auto
 # Empty: the default of `pybernetes up` for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
-USUAL_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.USUAL_TRANSPORT)')
+DEFAULT_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.DEFAULT_TRANSPORT)')
 # For a command that starts services by hand, which would otherwise use h2.
-WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(USUAL_TRANSPORT))
+WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(DEFAULT_TRANSPORT))
 # Empty: host for a new cluster (isolated in `make demo`, if the host allows it), otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
 # 1, true, 0 or false. Empty: 0 for a new cluster, otherwise what the cluster had.
@@ -196,7 +196,7 @@ interruptions: export PATH := $(CURDIR)/.clients/bin:$(PATH)
 interruptions: clients  ## kill commands and processes at random instants, delete files, and check that nothing stays; needs root (SEEDS=1-10)
 	$(BIN)/python -m tests.support.interrupted_clusters $(SEEDS)
 
-robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd TRANSPORT=h2|grpcio)
+robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd, and the clients' TRANSPORT=h2|grpcio)
 	$(WITH_TRANSPORT) $(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
 soak: RUNTIME = process
@@ -285,6 +285,7 @@ bench-ratios: BENCH = $(BIN)/python tests/benchmarks/bench_
 bench-ratios: clients  ## measure and rewrite every figure of docs/performance.md (as root, an hour)
 	$(BENCH)kubernetes.py
 	$(BENCH)kubernetes.py --transports
+	$(BENCH)scale.py --transports --nodes 2000 --pods 4000
 	$(BENCH)cluster.py
 	$(BENCH)actions.py
 	$(BENCH)envtest.py --kube-apiserver '$(KUBE_APISERVER)'
@@ -340,7 +341,7 @@ bench-testing: setup  ## measure `pybernetes explore` on the example, and tests 
 mixin-queries: setup  ## list the empty dashboard queries of kubernetes-mixin (KUBE_PROMETHEUS=DIR, as root)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tools/mixin_queries.py '$(KUBE_PROMETHEUS)'
 
-bench-store: setup  ## compare the store with etcd (TRANSPORT=h2|grpcio)
+bench-store: setup  ## compare the store with etcd (on either TRANSPORT, h2 serves etcd's clients)
 	$(WITH_TRANSPORT) $(BIN)/python tests/benchmarks/bench_store.py
 
 clean: $(PROGRAM)  ## stop the cluster and remove its data

@@ -8,19 +8,11 @@ from pybernetes.linux import IS_LINUX
 from .settings import HOST
 from .spec import ClusterError, ClusterSpec
 
-USUAL_TRANSPORT = "grpcio" if IS_LINUX else "h2"
-"""The default transport of a cluster without simulated nodes.
+DEFAULT_TRANSPORT = "grpcio" if IS_LINUX else "h2"
+"""The transport of a new cluster for which the user has selected none.
 
 A transport is an implementation of gRPC: the library "grpcio", or our own "h2".
 """
-
-
-def default_transport(spec: ClusterSpec) -> str:
-    """Return the transport of a new cluster for which the user has selected none.
-
-    Simulated nodes are for thousands of nodes and pods, which take several times as long on grpcio.
-    """
-    return "h2" if spec.has_simulated else USUAL_TRANSPORT
 
 
 def require_linux(what: str, alternative: str = "") -> None:

@@ -301,15 +301,15 @@ class ClusterSettings:
     ).field()
     transport: str = Setting(
         "h2",
-        "the services' gRPC implementation: grpcio, or the faster built-in h2 (default grpcio; h2"
-        " on macOS and with simulated nodes)",
+        "the services' gRPC implementation: grpcio, or the built-in h2 (default grpcio; h2 on"
+        " macOS)",
         metavar="NAME",
         group=Group.CONTROL_PLANE,
         choices=tuple(Pair),  # the enum of gRPC implementations
     ).field()
     """The field's default is for a cluster.json that lacks the key.
 
-    A new cluster gets `platforms.default_transport`, which the help describes.
+    A new cluster gets `platforms.DEFAULT_TRANSPORT`, which the help describes.
     """
 
     stores: int = Setting(

@@ -314,7 +314,7 @@ def _desired_spec(
     defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=is_privileged)
     requested = replace(defaults, **overrides)
     if "transport" not in overrides:
-        requested = replace(requested, transport=platforms.default_transport(requested))
+        requested = replace(requested, transport=platforms.DEFAULT_TRANSPORT)
     spec = reconcile(saved, requested, explicit_fields=frozenset(overrides))
     if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)

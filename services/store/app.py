@@ -51,7 +51,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     hub = replica.hub  # delivers changes to the clients' watches
 
     rpc = RpcServer(
-        config.listen, tls, send_max=RESPONSE_BYTES_MAX, service_user=store_clients.API_SERVER_USER
+        config.listen,
+        tls,
+        send_max=RESPONSE_BYTES_MAX,
+        own_client_name=store_clients.API_SERVER_USER,
     )
     tokens = Tokens(store, rng, config.auth_token_ttl)
     candidates = Candidates(store, hub, rng)  # the clients that wait for a lock or an election

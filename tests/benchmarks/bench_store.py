@@ -26,6 +26,7 @@ import store_load as load
 import uvloop
 from store_load import Measurement, Servers
 
+from pybernetes.component.rpc.transports import default_pair
 from pybernetes.testing.ports import free_port
 from tests.benchmarks.results import compare_with_baseline, record, version
 from tests.support import interpreter
@@ -162,7 +163,12 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
                 f"{clients} clients' puts on {'one member' if members == 1 else 'three members'}"
             )
             rates = ([each.rate for each in runs[side]] for side in ("ours", "etcd"))
-            record(title, "/s", *rates, peer=f"etcd {version('etcd')}")
+            record_rates(title, *rates)
+
+
+def record_rates(title: str, ours: list[float], theirs: list[float]) -> None:
+    """Record a figure with the implementation that serves etcd's clients."""
+    record(title, "/s", ours, theirs, peer=f"etcd {version('etcd')}", transport=default_pair())
 
 
 def one_client(servers: list[Servers], rounds: int) -> None:
@@ -170,7 +176,7 @@ def one_client(servers: list[Servers], rounds: int) -> None:
     rates = [uvloop.run(load.alternating_puts(servers)) for _ in range(rounds)]
     title = "one client's puts on one member"
     ours = [each["ours"] for each in rates]
-    record(title, "/s", ours, [each["etcd"] for each in rates], peer=f"etcd {version('etcd')}")
+    record_rates(title, ours, [each["etcd"] for each in rates])
     if "baseline" in rates[0]:
         compare_with_baseline(title, "/s", ours, [each["baseline"] for each in rates])
 

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster.platforms import USUAL_TRANSPORT
+from pybernetes.cluster.platforms import DEFAULT_TRANSPORT
 from pybernetes.component.rpc.transports import chosen_pair, requested_pair
 from tests.support import interpreter
 from tests.support.paths import ROOT
@@ -117,8 +117,8 @@ def record(
 def record_cluster(
     title: str, unit: str, ours: Sequence[float], theirs: Sequence[float] = (), *, peer: str = ""
 ) -> None:
-    """Like `record`, for a cluster of `pybernetes up` without --transport or simulated nodes."""
-    transport = requested_pair() or USUAL_TRANSPORT
+    """Like `record`, for a cluster of `pybernetes up` without --transport."""
+    transport = requested_pair() or DEFAULT_TRANSPORT
     record(title, unit, ours, theirs, peer=peer, transport=transport)
 
 

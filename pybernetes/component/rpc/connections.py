@@ -1,4 +1,4 @@
-"""Tells and changes which connection a channel of `dial` uses, on either transport."""
+"""Functions on the current connection of a channel from `dial`, for both transports."""
 
 import grpc
 
@@ -17,12 +17,12 @@ def connection_of(channel: grpc.aio.Channel) -> object | None:
     return getattr(_connection_owner(channel), "connection", channel)
 
 
-def _connection_owner(channel: grpc.aio.Channel) -> object:
-    """Return the `Connector` of an h2 channel. Our grpcio channels do its job themselves."""
-    return getattr(channel, "connector", channel)
-
-
 def fail_over(channel: grpc.aio.Channel) -> None:
     """Send new calls to another of the channel's servers, if there is one that responds."""
     if (method := getattr(channel, "fail_over", None)) is not None:
         method()
+
+
+def _connection_owner(channel: grpc.aio.Channel) -> object:
+    """Return the `Connector` of an h2 channel. Our grpcio channels do its job themselves."""
+    return getattr(channel, "connector", channel)

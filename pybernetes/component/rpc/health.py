@@ -29,7 +29,7 @@ class Health(health_pb2_grpc.HealthServicer):
         return self._status[""] == health_pb2.HealthCheckResponse.SERVING
 
     def end(self) -> None:
-        """Mark every service NOT_SERVING and end all watches, so that none delays a drain."""
+        """Mark every service NOT_SERVING. This ends the streams of health watches and batches."""
         self.draining.set()
         self.set(serving=False, services=tuple(self._status))
 

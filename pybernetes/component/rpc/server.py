@@ -6,7 +6,7 @@ enum `Pair` names them, since each is a pair of a server and a client channel.
 A port that serves only gRPC uses the one that the process has selected. A port that also serves
 HTTP belongs to a "front end" (`transport/http/front.py`), which hands its gRPC calls to h2, since
 grpc.aio cannot share a connection with REST. h2 also serves the third parties on a port that has
-a `service_user`. See ADR 47.
+an `own_client_name`. See ADR 47.
 """
 
 import asyncio
@@ -86,25 +86,26 @@ class RpcServer:
         send_max: int = MESSAGE_BYTES_MAX,
         on_error: "Failure | None" = None,
         reflected_files: Files = tuple,  # calling `tuple` returns no files
-        service_user: str | None = None,
+        own_client_name: str | None = None,
     ) -> None:
         """Prepare a server for the address `listen`; `start` binds it.
 
         `on_error` maps a handler's exception to a status, in place of `failure`. `reflected_files`
         returns the descriptors of services that have no generated module.
 
-        `service_user` is for a port that third parties use too. Only a client whose certificate
-        names this user then counts as one of our services.
+        `own_client_name` is for a port that third parties use too. Only a client whose certificate
+        has this common name then counts as one of our services.
         """
         self.on_error = on_error or failure
         self._reflected_files = reflected_files
         self.listen = listen
         self.health = Health()
         self._tls = tls
-        self._service_user = service_user
+        self._own_client_name = own_client_name
         # None of our services calls through a Unix socket, or can prove its name without TLS.
-        lacks_services = listen.startswith("unix:") or (service_user is not None and tls is None)
-        self._implementation = pair or pair_for(is_third_party=lacks_services)
+        cannot_identify = own_client_name is not None and tls is None
+        has_only_third_parties = listen.startswith("unix:") or cannot_identify
+        self._implementation = pair or pair_for(is_third_party=has_only_third_parties)
         self._receive_max = receive_max
         self._send_max = send_max
         self._service_names: list[str] = []
@@ -176,14 +177,14 @@ class RpcServer:
         context = None if self._tls is None else rpc_server_ssl_context(self._tls)
         if self._implementation is Pair.H2:
             return await self._h2.listen(self.listen, context)
-        if self._service_user is None or not has_ngh2():
+        if self._own_client_name is None or not has_ngh2():
             return await self._grpcio.listen(self.listen, context)
         return await self._grpcio.listen(self.listen, context, self._divert_third_party)
 
     def _divert_third_party(self, peer: Peer) -> asyncio.Protocol | None:
         """Return h2's protocol for a new connection, unless it is from one of our services."""
-        user = None if peer.certificate is None else names_of(peer.certificate).common_name
-        return None if user == self._service_user else self._h2.connection()
+        name = None if peer.certificate is None else names_of(peer.certificate).common_name
+        return None if name == self._own_client_name else self._h2.connection()
 
     def set_serving(self, is_serving: bool) -> None:
         """Set the health status of the process and all its services."""

@@ -172,7 +172,7 @@ class Nodes:
         except AlreadyExists:
             return  # the informer will deliver it
         # Renew at once, or the node is soon marked NotReady.
-        self._next_beat_s[name] = self._beat_after_s(periods=self._rng.random())
+        self._next_beat_s[name] = self._beat_slot_s(periods=self._rng.random())
         await self._renew_lease(node, self._settings.silence_s, is_new=True)
 
     async def _register_again(self, name: str) -> None:
@@ -266,20 +266,19 @@ class Nodes:
     async def _beat(self, node: Node) -> None:
         """Renew a node's Lease if it is due, and schedule the next renewal."""
         name = node.metadata.name
-        now_s = self._clock.monotonic_s()
         is_first = name not in self._next_beat_s
-        if is_first or self._next_beat_s[name] <= now_s:
+        if is_first or self._next_beat_s[name] <= self._clock.monotonic_s():
             await self._renew_lease(
                 node, self._settings.silence_s, is_new=not node.status.conditions
             )
             periods = self._rng.random() if is_first else 1
-            self._next_beat_s[name] = self._beat_after_s(periods)
-        self._queue.recheck_after(name, self._next_beat_s[name] - now_s)
+            self._next_beat_s[name] = self._beat_slot_s(periods)
+        self._queue.recheck_after(name, self._next_beat_s[name] - self._clock.monotonic_s())
 
-    def _beat_after_s(self, periods: float) -> float:
-        """Return the time of a heartbeat that is due in some part of a period, or in a whole one.
+    def _beat_slot_s(self, periods: float) -> float:
+        """Return the time that is some periods from now, rounded down to a slot.
 
-        A node's second heartbeat comes after a random part, which spreads the load.
+        A node's second heartbeat comes after a random part of a period, which spreads the load.
         """
         period_s = self._settings.silence_s / BEATS_PER_SILENCE
         slot_s = period_s / SLOTS_PER_PERIOD

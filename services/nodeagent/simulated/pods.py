@@ -101,7 +101,17 @@ class _Written(Struct, frozen=True, gc=False):
 class TrackedPod:
     """The state kept for each pod."""
 
-    __slots__ = ("boot", "changes_at", "is_deleted", "name", "namespace", "node", "offset", "revision", "usage")
+    __slots__ = (
+        "boot",
+        "changes_at",
+        "is_deleted",
+        "name",
+        "namespace",
+        "node",
+        "offset",
+        "revision",
+        "usage",
+    )
 
     def __init__(self, pod: Pod, offset: int | None) -> None:
         self.namespace = intern(pod.metadata.namespace)
@@ -305,7 +315,10 @@ class Pods:
         tracked.changes_at = state.changes_at
 
     async def _delete_once(self, uid: str, tracked: TrackedPod) -> None:
-        """Delete a stopped pod. That first changes the pod, which must not cause another DELETE."""
+        """Delete a stopped pod, unless that is done.
+
+        A DELETE sets the pod's grace period to 0, and the event of that change queues it again.
+        """
         if tracked.is_deleted:
             return
         with suppress(NotFound):

@@ -15,7 +15,7 @@ import grpc
 import pytest
 
 from pybernetes.cluster.pki import issuer
-from pybernetes.component.rpc.batches.messages import headers_of, metadata_of
+from pybernetes.component.rpc.batches.messages import headers_of, pairs_of
 from pybernetes.component.rpc.server import STATUS_METADATA_KEY
 from pybernetes.component.tls import TlsFiles
 from pybernetes.contracts import batched_methods
@@ -137,7 +137,7 @@ class Harness:
         (result,) = answer.results
         if not result.code:
             return 200
-        return json.loads(dict(metadata_of(result.trailing_metadata))[STATUS_METADATA_KEY])["code"]
+        return json.loads(dict(pairs_of(result.trailing_metadata))[STATUS_METADATA_KEY])["code"]
 
     def send(self, protocol: str, call: Call) -> tuple[str, int, list[Any]]:
         """Return the audit ID, the status code and the admission requests."""

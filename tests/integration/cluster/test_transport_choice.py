@@ -53,8 +53,8 @@ def test_only_a_new_cluster_gets_the_default_transport(cluster: LocalCluster) ->
     assert_runs_on(cluster, "h2")
 
 
-@pytest.mark.parametrize(("flags", "transport"), [((), "h2"), (("--transport=grpcio",), "grpcio")])
-def test_simulated_nodes_default_to_h2(cluster: LocalCluster, flags, transport: str) -> None:
+@pytest.mark.parametrize(("flags", "transport"), [((), "grpcio"), (("--transport=h2",), "h2")])
+def test_simulated_nodes_use_the_same_default(cluster: LocalCluster, flags, transport: str) -> None:
     run(*cluster.up_command, "--simulated-nodes=2", *flags)
     assert_runs_on(cluster, transport)
 

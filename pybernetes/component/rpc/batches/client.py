@@ -10,6 +10,7 @@ certificate. The old stream then finishes its calls, and the next call opens a n
 """
 
 import asyncio
+import contextvars
 import itertools
 import math
 from collections.abc import Awaitable, Callable, Collection
@@ -24,7 +25,8 @@ from pybernetes.transport.metadata import Pairs
 from pybernetes.transport.status import CODES
 
 from ..connections import connection_of
-from . import CALLS_MAX, messages
+from . import CALLS_MAX
+from .messages import error_result, headers_of, pairs_of
 from .outbox import Outbox
 
 REQUEST_BYTES_MAX = 16 << 10
@@ -50,6 +52,8 @@ class BatchingChannel:
         """The newest stream, whether it is open or not."""
         self._stream_tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
+        self._context = contextvars.copy_context()
+        """For the streams' tasks, which would otherwise keep the context of one call alive."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._channel, name)
@@ -61,7 +65,7 @@ class BatchingChannel:
         await self.close()
 
     async def close(self, grace: float | None = None) -> None:
-        """End the streams, and close the channel; plain calls have `grace` seconds to finish."""
+        """Close the channel. Batched calls fail at once; the others have `grace` seconds."""
         self._is_closed = True
         for task in self._stream_tasks:
             task.cancel()
@@ -113,7 +117,7 @@ class BatchingChannel:
             stream.retire()
             self._stream = None
         if connection is not None and not self._is_closed:
-            self._open_stream(connection)
+            self._context.run(self._open_stream, connection)
         return None
 
     def _open_stream(self, connection: object) -> None:
@@ -149,7 +153,7 @@ class _Stream:
         self._server_time_s = 0.0
         """The server's clock when it sent its last message."""
         self._clock_offset_s = 0.0
-        """The server's clock minus ours. It is too large by at most the duration of a call."""
+        """An estimate of the server's clock minus ours."""
 
     @property
     def has_room(self) -> bool:
@@ -164,8 +168,12 @@ class _Stream:
 
     def retire(self) -> None:
         """End the stream as soon as its calls have their results or have timed out."""
+        self._is_open = False
         self._is_retired = True
-        if not self._result_futures:
+        self._end_if_unused()
+
+    def _end_if_unused(self) -> None:
+        if self._is_retired and not self._result_futures:
             self._exchange.cancel()
 
     async def call(
@@ -180,7 +188,7 @@ class _Stream:
             request=request,
             deadline_s=started_s + timeout_s + self._clock_offset_s,
             timeout_s=timeout_s,
-            metadata=messages.headers_of(metadata) if metadata else None,
+            metadata=headers_of(metadata) if metadata else None,
         )
         future: asyncio.Future[pb.Result] = self._loop.create_future()
         self._result_futures[call_id] = future
@@ -189,16 +197,23 @@ class _Stream:
             async with asyncio.timeout(timeout_s):
                 result = await future
         except TimeoutError:
-            return messages.failure(call_id, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+            return error_result(call_id, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
         finally:
             del self._result_futures[call_id]
             if future.cancelled():  # by the timeout or the caller; tell the server to stop
                 self._outbox.put(pb.Call(id=call_id, is_cancellation=True), size_bytes=0)
-            if self._is_retired:
-                self.retire()
-        # The result's batch has just set `_server_time_s`, which gives a fresh estimate.
-        self._clock_offset_s = self._server_time_s - started_s
+            self._end_if_unused()
+        self._correct_clock_offset(started_s)
         return result
+
+    def _correct_clock_offset(self, call_started_s: float) -> None:
+        """Move the estimate no further than a result proves it wrong, since a call may be slow.
+
+        The server has read its clock for that result between the start of the call and now.
+        """
+        lowest_s = self._server_time_s - self._loop.time()
+        highest_s = self._server_time_s - call_started_s
+        self._clock_offset_s = max(lowest_s, min(self._clock_offset_s, highest_s))
 
     async def run(self) -> None:
         """Send calls and deliver results, until the stream ends."""
@@ -220,7 +235,7 @@ class _Stream:
                 # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could
                 # mistake another status for the server's answer to its own request.
                 for call_id in self._result_futures:
-                    self._deliver(messages.failure(call_id, grpc.StatusCode.UNAVAILABLE, details))
+                    self._deliver(error_result(call_id, grpc.StatusCode.UNAVAILABLE, details))
 
     async def _send_calls(self) -> None:
         try:
@@ -257,8 +272,8 @@ def _response_of(result: pb.Result) -> bytes:
     if result.code:
         raise grpc.aio.AioRpcError(
             CODES[result.code],
-            grpc.aio.Metadata(*messages.metadata_of(result.initial_metadata)),
-            grpc.aio.Metadata(*messages.metadata_of(result.trailing_metadata)),
+            grpc.aio.Metadata(*pairs_of(result.initial_metadata)),
+            grpc.aio.Metadata(*pairs_of(result.trailing_metadata)),
             result.details,
         )
     return result.response

@@ -12,7 +12,7 @@ from pybernetes.transport.metadata import Pairs, from_headers, to_headers
 from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name
 from pybernetes.transport.status import RpcStatus
 
-from .messages import metadata_of
+from .messages import pairs_of
 
 HEADER_OVERHEAD_BYTES = 32
 """What HTTP/2 counts for a header besides its name and value (RFC 9113, section 6.5.2)."""
@@ -20,7 +20,7 @@ HEADER_OVERHEAD_BYTES = 32
 _LIMITS = Limits()
 
 
-class Caller:
+class Origin:
     """What all calls of a stream share: its connection and its metadata."""
 
     def __init__(self, stream_context: Any) -> None:
@@ -39,10 +39,10 @@ class CallContext:
 
     __slots__ = ("initial_metadata", "raw_headers", "tls_peer")
 
-    def __init__(self, caller: Caller, metadata: Sequence[pb.Header]) -> None:
+    def __init__(self, origin: Origin, metadata: Sequence[pb.Header]) -> None:
         """Raises RpcStatus for metadata that a plain call could not carry."""
-        self.tls_peer = caller.peer
-        self.raw_headers = _with_own_headers(caller, metadata) if metadata else caller.headers
+        self.tls_peer = origin.peer
+        self.raw_headers = _with_own_headers(origin, metadata) if metadata else origin.headers
         self.initial_metadata: Pairs = ()
 
     def invocation_metadata(self) -> tuple[tuple[str, Any], ...]:
@@ -66,23 +66,23 @@ class CallContext:
         raise RpcStatus(code, details)
 
 
-def _with_own_headers(caller: Caller, metadata: Sequence[pb.Header]) -> list[tuple[bytes, bytes]]:
+def _with_own_headers(origin: Origin, metadata: Sequence[pb.Header]) -> list[tuple[bytes, bytes]]:
     """Return the stream's headers, followed by a call's own. Raises RpcStatus."""
-    if len(caller.headers) + len(metadata) > _LIMITS.headers_max:
+    if len(origin.headers) + len(metadata) > _LIMITS.headers_max:
         raise RpcStatus(
             grpc.StatusCode.RESOURCE_EXHAUSTED,
             f"the metadata has more than {_LIMITS.headers_max} entries",
         )
     try:
-        own_headers = to_headers(metadata_of(metadata))
+        own_headers = to_headers(pairs_of(metadata))
     except ValueError as error:
         raise RpcStatus(grpc.StatusCode.INVALID_ARGUMENT, str(error)) from None
-    if caller.header_bytes + _size_of(own_headers) > _LIMITS.header_bytes_max:
+    if origin.header_bytes + _size_of(own_headers) > _LIMITS.header_bytes_max:
         raise RpcStatus(
             grpc.StatusCode.RESOURCE_EXHAUSTED,
             f"the metadata has more than {_LIMITS.header_bytes_max} bytes",
         )
-    return caller.headers + own_headers
+    return origin.headers + own_headers
 
 
 def _size_of(headers: Sequence[tuple[bytes, bytes]]) -> int:

@@ -8,7 +8,9 @@ from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.transport.metadata import Pairs
 
 
-def failure(call_id: int, code: grpc.StatusCode, details: str, trailers: Pairs = ()) -> pb.Result:
+def error_result(
+    call_id: int, code: grpc.StatusCode, details: str, trailers: Pairs = ()
+) -> pb.Result:
     """Return the result of a failed call."""
     code_number, _code_name = code.value
     return pb.Result(
@@ -24,7 +26,7 @@ def headers_of(metadata: Pairs) -> list[pb.Header]:
     ]
 
 
-def metadata_of(headers: Iterable[pb.Header]) -> list[tuple[str, str | bytes]]:
+def pairs_of(headers: Iterable[pb.Header]) -> list[tuple[str, str | bytes]]:
     """Return metadata as gRPC does: only a key that ends in `-bin` has bytes for its value."""
     return [(header.key, _value_of(header)) for header in headers]
 

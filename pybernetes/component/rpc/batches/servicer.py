@@ -8,6 +8,7 @@ finishes the calls that run, refuses any others, and ends with a message that sa
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import AsyncIterator, Collection
 from functools import partial
 from typing import Any, cast
@@ -20,10 +21,10 @@ from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method
 from pybernetes.transport.status import CODES, RpcStatus
 
-from ..server import Context, RpcServer
+from ..server import Context, RpcServer, failure
 from . import CALLS_MAX
-from .context import CallContext, Caller
-from .messages import failure, headers_of
+from .context import CallContext, Origin
+from .messages import error_result, headers_of
 from .outbox import Outbox
 
 UNSENT_BYTES_MAX = 64 << 20
@@ -31,6 +32,15 @@ UNSENT_BYTES_MAX = 64 << 20
 
 A full outbox starts no further call, but those that run still finish. Beyond this limit, an error
 takes the place of each large response.
+"""
+
+STREAMS_MAX = 8
+"""The limit on one connection's streams, which thus hold no more than its plain calls could."""
+
+LINGER_S = 1.0
+"""How long a client gets to read the last message and end the stream itself.
+
+If grpc.aio writes to a stream that the server has ended, it discards the unread messages.
 """
 
 SMALL_RESPONSE_BYTES = 1 << 10
@@ -50,9 +60,20 @@ class _Servicer:
     def __init__(self, rpc: RpcServer, methods: dict[str, Method]) -> None:
         self._rpc = rpc
         self._methods = methods
+        self._streams_by_peer: Counter[str] = Counter()
 
     async def Exchange(self, batches: AsyncIterator[pb.Calls], context: Context) -> None:
-        await _Exchange(self._rpc, self._methods, context).serve(batches)
+        peer = context.peer()
+        if self._streams_by_peer[peer] >= STREAMS_MAX:
+            details = f"a connection may have at most {STREAMS_MAX} streams of batches"
+            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, details)
+        self._streams_by_peer[peer] += 1
+        try:
+            await _Exchange(self._rpc, self._methods, context).serve(batches)
+        finally:
+            self._streams_by_peer[peer] -= 1
+            if not self._streams_by_peer[peer]:
+                del self._streams_by_peer[peer]
 
 
 class _Exchange:
@@ -62,11 +83,13 @@ class _Exchange:
         self._rpc = rpc
         self._methods = methods
         self._stream_context = context
-        self._caller = Caller(context)
+        self._origin = Origin(context)
         self._now_s = asyncio.get_running_loop().time
         self._outbox = Outbox[pb.Result]()
         self._running: dict[int, asyncio.Task[None]] = {}
         """The calls without a result, by ID."""
+        self._cancelled: set[asyncio.Task[None]] = set()
+        """The calls that the client has cancelled, until their tasks have ended."""
         self._unsent_count = 0
         """The results in the outbox, and those that are being written."""
         self._has_fewer_calls = asyncio.Event()
@@ -82,10 +105,12 @@ class _Exchange:
             shutdown = tasks.create_task(self._rpc.health.draining.wait())
             await asyncio.wait([receiver, shutdown], return_when=asyncio.FIRST_COMPLETED)
             await self._wait_for_fewer_calls_than(1)
-            for task in (sender, receiver, shutdown):
-                task.cancel()
-        if self._rpc.health.draining.is_set():
-            await self._stream_context.write(pb.Results(now_s=self._now_s(), is_last=True))
+            sender.cancel()
+            shutdown.cancel()
+            if not receiver.done():
+                await self._stream_context.write(pb.Results(now_s=self._now_s(), is_last=True))
+                await asyncio.wait([receiver], timeout=LINGER_S)
+                receiver.cancel()
 
     async def _wait_for_fewer_calls_than(self, limit: int) -> None:
         """Wait until fewer calls than `limit` run or have an unsent result."""
@@ -104,34 +129,41 @@ class _Exchange:
                     continue
                 await self._wait_for_fewer_calls_than(CALLS_MAX)
                 await self._outbox.wait_for_room()
-                if refusal := self._refusal_of(call):
-                    self._queue(refusal)
+                if error := self._error_before_start(call):
+                    self._queue(error)
                 else:
                     running = self._run(call, _deadline_of(call, arrived_s))
                     self._running[call.id] = tasks.create_task(running)
 
-    def _refusal_of(self, call: pb.Call) -> pb.Result | None:
+    def _error_before_start(self, call: pb.Call) -> pb.Result | None:
         """Return the result of a call that must not start."""
         # A call that the shutdown cuts off would have an unknown outcome, so refuse new ones.
         if self._rpc.health.draining.is_set():
-            result = failure(call.id, grpc.StatusCode.UNAVAILABLE, "the server is shutting down")
+            result = error_result(
+                call.id, grpc.StatusCode.UNAVAILABLE, "the server is shutting down"
+            )
             result.was_refused = True
             return result
         if call.method not in self._methods:
             details = f"only {', '.join(self._methods)} can be batched"
-            return failure(call.id, grpc.StatusCode.UNIMPLEMENTED, details)
+            return error_result(call.id, grpc.StatusCode.UNIMPLEMENTED, details)
         if call.id in self._running:
-            return failure(call.id, grpc.StatusCode.INVALID_ARGUMENT, "a running call has this ID")
+            return error_result(
+                call.id, grpc.StatusCode.INVALID_ARGUMENT, "a running call has this ID"
+            )
         return None
 
     def _cancel(self, call_id: int) -> None:
         task = self._running.get(call_id)
-        if task is not None and not task.cancelling():
+        # A second cancellation could interrupt the handler's clean-up, such as its audit entry.
+        if task is not None and task not in self._cancelled:
+            self._cancelled.add(task)
             # The call counts until its task has ended, or cancellations would evade CALLS_MAX.
             task.add_done_callback(partial(self._on_cancelled, call_id))
             task.cancel()
 
     def _on_cancelled(self, call_id: int, task: "asyncio.Task[None]") -> None:
+        self._cancelled.remove(task)
         if self._running.get(call_id) is task:  # otherwise it has finished after all
             del self._running[call_id]
             self._has_fewer_calls.set()
@@ -155,6 +187,13 @@ class _Exchange:
         try:
             result = await self._result_of(method, call, deadline_s)
             code = CODES[result.code]
+        except asyncio.CancelledError:
+            if self._running[call.id].cancelling():
+                raise
+            result = error_result(call.id, code, "CANCELLED")  # the handler has raised it itself
+        except Exception as error:  # from `on_error`; it must not end the other calls
+            code, details, trailers = failure(error, method.name)
+            result = error_result(call.id, code, details, trailers)
         finally:
             method.count_finished(code)
         if self._outbox.size_bytes >= UNSENT_BYTES_MAX:
@@ -167,15 +206,15 @@ class _Exchange:
     ) -> pb.Result:
         """Run a call's handler, and return its response or its error."""
         try:
-            context = CallContext(self._caller, call.metadata)
+            context = CallContext(self._origin, call.metadata)
         except RpcStatus as status:
-            return failure(call.id, status.code, status.details)
+            return error_result(call.id, status.code, status.details)
         try:
             response = await self._call_handler(method, call, context, deadline_s)
         except RpcStatus as status:
-            result = failure(call.id, status.code, status.details)
+            result = error_result(call.id, status.code, status.details)
         except Exception as error:
-            result = failure(call.id, *self._rpc.on_error(error, method.name))
+            result = error_result(call.id, *self._rpc.on_error(error, method.name))
         else:
             result = pb.Result(id=call.id, response=response)
         if context.initial_metadata:
@@ -213,4 +252,4 @@ def _without_large_response(call: pb.Call, result: pb.Result) -> pb.Result:
     if len(result.response) <= SMALL_RESPONSE_BYTES:
         return result
     details = f"the response was dropped: {UNSENT_BYTES_MAX >> 20} MiB of earlier ones are unread"
-    return failure(call.id, grpc.StatusCode.UNAVAILABLE, details)
+    return error_result(call.id, grpc.StatusCode.UNAVAILABLE, details)

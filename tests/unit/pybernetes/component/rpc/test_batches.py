@@ -56,6 +56,8 @@ class Lab:
             own = [pair for pair in context.invocation_metadata() if pair[0].startswith("x-")]
             await context.send_initial_metadata(own)
             raise NotFound("no such thing")
+        if request == b"cancel itself":
+            raise asyncio.CancelledError
         if request == b"own timeout":
             raise TimeoutError
         if request == b"who":
@@ -219,13 +221,16 @@ async def test_draining_server_ends_an_idle_stream_and_says_that_no_call_is_lost
         await exchange.read()
         lab.rpc.health.end()
         assert (await exchange.read()).is_last
+        await exchange.done_writing()
         assert await exchange.read() is grpc.aio.EOF
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
-async def test_no_call_runs_twice_when_the_server_starts_to_drain(pairs, seed):
-    """A call is made again only if it has not run, and fails only with an unknown outcome."""
+async def test_each_call_runs_exactly_once_when_the_server_starts_to_drain(
+    pairs, seed, monkeypatch
+):
+    monkeypatch.setattr(servicer, "LINGER_S", WAIT_S)
     rng = random.Random(seed)
     results = []
 
@@ -240,9 +245,31 @@ async def test_no_call_runs_twice_when_the_server_starts_to_drain(pairs, seed):
     async with running(pairs) as lab:
         lab.requests.clear()
         await asyncio.gather(*(call_repeatedly(lab, client) for client in range(8)))
-    assert len(lab.requests) == len(set(lab.requests))
-    assert {result[0] for request, result in results if result != request} <= {"UNAVAILABLE"}
-    assert {request for request, result in results if result == request} <= set(lab.requests)
+    assert [(request, result) for request, result in results if result != request] == []
+    assert sorted(lab.requests) == sorted(request for request, _ in results)
+
+
+async def test_connection_has_a_limit_of_streams(pairs):
+    async with running(pairs) as lab:
+        stub = pb_grpc.BatchesStub(lab.channel)
+        others = [stub.Exchange() for _ in range(servicer.STREAMS_MAX - 1)]
+        for exchange in others:
+            await exchange.read()
+        with pytest.raises(grpc.aio.AioRpcError, match="at most 8 streams of batches"):
+            await stub.Exchange().read()
+        await others[0].done_writing()
+        assert await others[0].read() is grpc.aio.EOF
+        assert (await stub.Exchange().read()).now_s > 0
+
+
+async def test_failure_to_describe_an_error_fails_only_its_own_call(pairs):
+    async with running(pairs) as lab:
+        blocked = await lab.start_blocked_call()
+        lab.rpc.on_error = lambda error, _method: error.no_such_attribute
+        assert await lab.call(b"crash") == ("INTERNAL", "internal error")
+        assert await lab.call(b"cancel itself") == ("CANCELLED", "CANCELLED")
+        lab.released.set()
+        assert await blocked == b"block"
 
 
 @pytest.mark.sampled

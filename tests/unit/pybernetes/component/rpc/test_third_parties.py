@@ -1,4 +1,4 @@
-"""On a port with a `service_user`, grpcio serves that user, and h2 serves everybody else."""
+"""On a port with an `own_client_name`, grpcio serves that client, and h2 serves everybody else."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -23,7 +23,7 @@ async def serving(tls, entered=None, released=None):
             await released.wait()
         return b"h2" if isinstance(context, Context) else b"grpcio"
 
-    rpc = RpcServer("127.0.0.1:0", tls, service_user="ours")
+    rpc = RpcServer("127.0.0.1:0", tls, own_client_name="ours")
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(who)}
     rpc.server.add_registered_method_handlers("Test", handlers)
     address = f"127.0.0.1:{await rpc.start()}"
