@@ -1,21 +1,22 @@
-"""Three machines of the last release are upgraded one at a time, and serve throughout."""
+"""Three machines of a release are upgraded one at a time, and serve throughout."""
 
 import pytest
 
 from tests.support.machines.clusters import IMAGE, form_cluster, load_busybox
 
-from .test_upgrade_from_release import SEVENTH
+from .test_upgrade_from_release import EIGHTH, SEVENTH
 
 pytestmark = [pytest.mark.needs("busybox", "package-index"), pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize("transport", ["h2", "grpcio"])
-def test_old_and_new_machines_work_together(lab, install, transport):
+@pytest.mark.parametrize("release", [SEVENTH, EIGHTH])
+def test_old_and_new_machines_work_together(lab, install, release, transport):
     machines = [lab.add(name) for name in ("one", "two", "three")]
     first = machines[0]
     current_bin = first.bin
     for machine in machines:
-        machine.bin = install(SEVENTH)
+        machine.bin = install(release)
     lab.env["PYBERNETES_TRANSPORT"] = transport
     form_cluster(machines)
     del lab.env["PYBERNETES_TRANSPORT"]

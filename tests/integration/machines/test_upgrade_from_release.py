@@ -41,6 +41,7 @@ FOURTH = "5d10fb6"
 FIFTH = "ea09d1b6"
 SIXTH = "8cfc2080"
 SEVENTH = "d19a662b"
+EIGHTH = "946388f5d"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1

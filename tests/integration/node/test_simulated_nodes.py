@@ -10,6 +10,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.metrics_v1beta1 import PodMetrics
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support.scrapes import Scrape
 
 SETTINGS = """
 nodes:
@@ -61,6 +62,26 @@ def test_pods_get_unique_ips_spread_over_nodes_and_are_deleted(pyb: Pyb) -> None
     assert {pod.spec.node_name for pod in pods} == {f"small-{i + 1}" for i in range(NODES)}
     pyb.delete("deployment", "web")
     pyb.settle()
+    assert pyb.list(Pod) == []
+
+
+def test_pod_that_a_finalizer_keeps_is_deleted_only_once(pyb: Pyb) -> None:
+    def deletes() -> float:
+        scrape = Scrape(pyb.kubectl("get", "--raw", "/metrics"))
+        return scrape.sum("apiserver_request_total", verb="DELETE", resource="pods")
+
+    metadata = {"name": "kept", "finalizers": ["example.com/keep"]}
+    spec = {"containers": [{"name": "main", "image": "any"}]}
+    pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    pyb.wait(Pod, "kept", lambda found: found.status.phase == "Running")
+    pyb.settle()
+    before = deletes()
+    pyb.kubectl("delete", "pod", "kept", "--wait=false")
+    pyb.wait(Pod, "kept", lambda found: found.metadata.deletion_grace_period_seconds == 0)
+    pyb.kubectl("label", "pod", "kept", "changed=again")
+    pyb.settle()
+    assert deletes() - before == 2  # ours, and its node's
+    pyb.kubectl("patch", "pod", "kept", "--patch", '{"metadata": {"finalizers": null}}')
     assert pyb.list(Pod) == []
 
 
