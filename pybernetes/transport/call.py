@@ -22,10 +22,17 @@ from .engine import ErrorCode, NGH2Error
 from .http2_client import ClientConnection, ClientStream
 from .messages import PREFIX_BYTES, UNCOMPRESSED, MessageReader, pack_prefix, too_large
 from .metadata import metadata_of
-from .status import OK, RpcStatus, code_of_http, code_of_reset, code_of_text, decode_details
+from .status import (
+    DEADLINE_EXCEEDED,
+    OK,
+    RpcStatus,
+    code_of_http,
+    code_of_reset,
+    code_of_text,
+    decode_details,
+)
 
 LOCALLY_CANCELLED = "Locally cancelled by application!"
-DEADLINE_EXCEEDED = "Deadline Exceeded"
 FINISHED = "RPC already finished."
 HALF_CLOSED = 'RPC is half closed after calling "done_writing".'
 

@@ -15,7 +15,7 @@ from .http2 import ServerStream
 from .inbox import Inbox
 from .messages import PREFIX_BYTES, UNCOMPRESSED, MessageReader, pack_prefix
 from .methods import Method
-from .status import OK, RpcStatus, decode_timeout
+from .status import DEADLINE_EXCEEDED, OK, RpcStatus, decode_timeout
 
 
 class CallServer(Protocol):
@@ -299,7 +299,7 @@ class ServerCall(Context):
     def _on_deadline(self) -> None:
         self._deadline_timer = None
         self._is_cancelled = True
-        self._fail_and_cancel_handler(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+        self._fail_and_cancel_handler(grpc.StatusCode.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
 
     def stop(self) -> None:
         """Cancel the call because the server is shutting down."""

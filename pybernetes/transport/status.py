@@ -12,6 +12,7 @@ import grpc
 
 OK: Final = grpc.StatusCode.OK
 
+DEADLINE_EXCEEDED: Final = "Deadline Exceeded"
 NO_CREDENTIALS: Final = "Unauthorized: no valid client certificate or other credentials"
 
 CODES: Final[dict[int, grpc.StatusCode]] = {code.value[0]: code for code in grpc.StatusCode}

@@ -22,7 +22,7 @@ from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.metadata import Pairs
-from pybernetes.transport.status import CODES
+from pybernetes.transport.status import CODES, DEADLINE_EXCEEDED
 
 from ..connections import connection_of
 from . import CALLS_MAX
@@ -197,7 +197,7 @@ class _Stream:
             async with asyncio.timeout(timeout_s):
                 result = await future
         except TimeoutError:
-            return error_result(call_id, grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+            return error_result(call_id, grpc.StatusCode.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
         finally:
             del self._result_futures[call_id]
             if future.cancelled():  # by the timeout or the caller; tell the server to stop

@@ -19,7 +19,7 @@ from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method
-from pybernetes.transport.status import CODES, RpcStatus
+from pybernetes.transport.status import CODES, DEADLINE_EXCEEDED, RpcStatus
 
 from ..server import Context, RpcServer, failure
 from . import CALLS_MAX
@@ -234,7 +234,7 @@ class _Exchange:
             except TimeoutError:
                 if not timeout.expired():  # the handler's own
                     raise
-        raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+        raise RpcStatus(grpc.StatusCode.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
 
 
 def _deadline_of(call: pb.Call, arrived_s: float) -> float | None:
