@@ -1,11 +1,7 @@
 """Compiles CEL's function calls and operators into closures, for `compiler.py`.
 
-Each closure takes a frame, whose first item, `frame[0]`, is the remaining cost budget. A constant
-cost is returned to the compiler, which adds it up; a cost that depends on the values is charged to
-the frame at run time.
-
-Operators are functions with names such as `_+_`. The `schematic` module compares and joins values
-according to their OpenAPI schema, in which a list may be a set or a map (`x-kubernetes-list-type`).
+A constant cost is returned to the compiler, which adds it up; a cost that depends on the values is
+charged to the frame at run time.
 """
 
 from collections.abc import Callable
@@ -60,7 +56,6 @@ def call(node: Call, argument_runs: list[Run]) -> tuple[Run, int]:
     if node.function == "_+_" and argument_types[0].keys is not None:  # a list of type set or map
         merge = partial(schematic.merged, argument_types[0].keys)
         return _call_and_charge(merge, _merge_cost, argument_runs), 0
-    # `node.overloads` are the signatures that the type checker could not rule out.
     overload = node.overloads[0] if len(node.overloads) == 1 else None
     if overload and all(map(_matches_statically, argument_types, overload.parameters)):
         if isinstance(overload.cost, int):

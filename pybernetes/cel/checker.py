@@ -4,12 +4,7 @@ It works from the leaves up. A type that is not known yet, such as that of the i
 type parameter, which `bindings.fits` binds when it compares types. A node with an error gets the
 type ERROR, which fits everything, so that one mistake is reported once.
 
-A type's own `parameters` are its component types: the item of a list or an optional, or the key and
-value of a map.
-
-`node.at` is a position in the source. A `member` call is written `a.f()`, and has `a` as its first
-argument. A field's `key` is its name in the JSON data. A leading dot, as in `.a`, makes a name
-global.
+A leading dot, as in `.a`, makes a name global.
 
 cel-go expands macros before it checks them, so some messages name functions of those expansions.
 
@@ -259,8 +254,7 @@ class _Checker:
             )
             return ERROR
         node.overloads = tuple(matches)
-        # Only a list whose x-kubernetes-list-type is set or map has `keys`. Appending to such a
-        # list keeps its list type.
+        # Appending to a list of type set or map keeps its list type.
         if node.function == "_+_" and actual[0].keys is not None:
             return actual[0]
         return result

@@ -1,10 +1,7 @@
 """Compiles a type-checked AST into a Python function that reads its variables from a frame.
 
-Each node becomes a closure that takes the frame, a `Run`. A frame is a list: `frame[0]` is the
-remaining cost budget, and each variable has a slot after it. Operators are calls of functions with
-CEL's names for them, such as `_==_`, `_[_]` and `@in`.
-
-For example, `self.replicas > 1` becomes roughly `lambda frame: frame[1]["replicas"] > 1`.
+Each node becomes a closure that takes the frame. For example, `self.replicas > 1` becomes roughly
+`lambda frame: frame[1]["replicas"] > 1`.
 
 Variables hold JSON trees, in which a timestamp, for example, is still a string. Such a scalar is
 *converted* to its CEL value when it is read. The items of a list or map are converted only when the
@@ -138,7 +135,7 @@ class _Compiler:
         code = self.compile(node)
         if not code.is_path or node.type.kind not in ("list", "map"):
             return code
-        convert = access.converter_for(node.type)  # None if the JSON form is already the CEL value
+        convert = access.converter_for(node.type)
         if convert is None:
             return code
         run = code.run

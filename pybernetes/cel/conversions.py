@@ -1,7 +1,4 @@
-"""The type conversions of CEL (Common Expression Language), such as `int()` and `string()`.
-
-An overload's `cost` is charged for each call. Its `estimate` has the worst-case cost and the range
-of the result's size at compile time.
+"""The type conversions of CEL, such as `int()` and `string()`.
 
 Source: the ConvertToType of each type in cel-go.
 """
@@ -119,7 +116,6 @@ def _estimate_encoding(value: Argument) -> Estimate:
 
 
 CONVERSIONS: Final = (
-    # The function's name, its argument types, its result type and its implementation.
     Overload("bool", (BOOL,), BOOL, _identity),
     Overload("bool", (STRING,), BOOL, _bool_of_text),
     Overload("double", (DOUBLE,), DOUBLE, _identity),
@@ -161,7 +157,6 @@ CONVERSIONS: Final = (
     Overload(
         "bytes", (STRING,), BYTES, str.encode, cost=_argument_cost, estimate=_estimate_encoding
     ),
-    # `parameter("A")` is a type variable, so these two accept any type.
     Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )

@@ -60,7 +60,7 @@ def fault(expression: str) -> str:
 
 
 def _compile(expression: str) -> Program:
-    libraries = (*KUBERNETES, BINDINGS)  # Kubernetes' CEL libraries, and the macro `cel.bind`
+    libraries = (*KUBERNETES, BINDINGS)
     environment = Environment({"device": _device_type()}, libraries)
     try:
         program = environment.compile(expression)

@@ -44,13 +44,13 @@ class Environment:
 
         `expected_type` is the required result type, if any.
         """
-        issues = Issues(expression)  # collects the errors of the parser and the type checker
+        issues = Issues(expression)
         has_bind_macro = "cel.bind" in self.scope.functions.macros
         tree = parse(expression, issues, binds=has_bind_macro)
         try:
             if tree is None or issues.found:
                 raise CompileError(str(issues))
-            names = check(tree, self.scope, issues)  # also sets `tree.type`
+            names = check(tree, self.scope, issues)
             if issues.found:
                 raise CompileError(str(issues))
             if expected_type is not None and tree.type != expected_type:
@@ -82,8 +82,6 @@ class Program:
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
         """Return the value and its cost. Raises EvaluationError and CostExceeded."""
-        # The compiled code runs on a frame: a list with the remaining cost budget, then the
-        # variables.
         frame: list[Any] = self._empty_frame.copy()
         frame[0] = budget - self._constant_cost
         try:

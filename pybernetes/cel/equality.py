@@ -1,7 +1,7 @@
 """CEL equality. Unlike in Python, 1 is not equal to true.
 
-An expression has a cost budget. Kubernetes' cost of a comparison considers only the sizes of the
-outermost values. So here each list and map that is compared, at any depth, is charged as well.
+Kubernetes' cost of a comparison considers only the sizes of the outermost values. So here each list
+and map that is compared, at any depth, is charged as well.
 """
 
 from collections.abc import Callable, Mapping

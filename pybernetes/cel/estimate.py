@@ -7,8 +7,6 @@ its string, list or map can have. Sizes come from literals and from the schema's
 
     cost = cost of `self` + the macro's fixed cost + 10 * (its cost per item + cost of `x > 0`)
 
-`bounded` caps a cost, as Go's saturating arithmetic does.
-
 Source: cel-go checker/cost.go with Kubernetes' estimators: sizeEstimator in apiextensions-apiserver
 pkg/apiserver/schema/cel/compilation.go, and apiserver pkg/cel/library/cost.go. Their quirks are
 preserved: comparing an integer from a schema costs nothing.
@@ -167,7 +165,7 @@ class _Estimator:
                 return self.estimate_select(node)
             case Call():
                 return self.estimate_call(node)
-            case Logic():  # a && b, or a || b
+            case Logic():
                 cost = sum(self.estimate(term).cost for term in node.terms)
                 return NodeEstimate(node.type, bounded(cost))
             case Conditional():
@@ -207,7 +205,7 @@ class _Estimator:
         operand = self.estimate(node.operand)
         if node.is_has:
             return NodeEstimate(node.type, operand.cost)
-        if node.optional:  # operand.?field
+        if node.optional:
             return NodeEstimate(node.type, bounded(operand.cost + 1))
         select_cost = 1 if operand.type.kind in ("map", "object", "parameter") else 0
         schema_type = operand.schema_type
@@ -230,7 +228,7 @@ class _Estimator:
                 known_size=only.size_if_known,
                 element_sizes=only.element_sizes,
             )
-        if node.function in ("_[_]", "_[?_]"):  # in an operator's name, `_` marks an operand
+        if node.function in ("_[_]", "_[?_]"):
             return self.estimate_index(node, arguments, arguments_cost)
         costs = []
         size = None

@@ -1,11 +1,7 @@
 """Compiles CEL's `&&`, `||` and `? :` into closures, for `compiler.py`.
 
-A `Run` is such a closure. It takes a `Frame`, the list that holds the state of one evaluation, and
-returns the expression's value.
-
-An operand is charged only if it is evaluated: its cost is taken from `frame[0]`, the remaining
-budget. Unlike in Python, an error in one operand of `&&` or `||` is dropped if another operand
-decides the result.
+An operand is charged only if it is evaluated. Unlike in Python, an error in one operand of `&&` or
+`||` is dropped if another operand decides the result.
 """
 
 from typing import Any, NamedTuple

@@ -1,8 +1,5 @@
 """Compiles CEL's comprehensions into closures: `all`, `exists`, `map`, `filter` and others.
 
-A compiled expression, a `Run`, is a closure that takes a *frame* and returns a value. A frame is a
-list: `frame[0]` is the remaining cost budget, and each variable has an index after it, its *slot*.
-
 In `items.map(x, x > 0, x * 2)`, `iterate` stores each item in the slot of `x`, `condition` computes
 `x > 0`, and `transform` computes `x * 2`. Each item is charged what the macro's expansion costs in
 cel-go: comparisons, list appends and so on.

@@ -12,9 +12,6 @@ From the lowest precedence to the highest, the `parse_` methods call each other 
     member       a.b, a.f(b), a[b], A{b: c}
     primary      names, f(a), literals, (a), [a], {a: b}
 
-The `at` of a token or a node is its offset in the text. An operator becomes a call of a function
-such as `_+_`.
-
 Source: the grammar of cel-go, parser/gen/CEL.g4.
 """
 

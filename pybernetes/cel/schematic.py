@@ -23,7 +23,7 @@ def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool
     if type(left) is not type(right) or type(left) not in (list, dict):
         if equal(left, right, spend):
             return True
-        convert = CONVERTERS.get(cel_type.kind)  # such as from text to a timestamp
+        convert = CONVERTERS.get(cel_type.kind)
         return convert is not None and equal(convert(left), convert(right), spend)
     if nested:
         spend(len(left) // ITEMS_PER_COST)
@@ -45,7 +45,7 @@ def same(cel_type: CelType, left: Any, right: Any, spend: Spend, *, nested: bool
 def _same_fields(cel_type: CelType, left: Any, right: Any, spend: Spend) -> bool:
     """Compare objects; a null field equals an absent one."""
     for key, value in left.items():
-        escaped = escape(key)  # the name in CEL, such as `a__dash__b`; None if it has none
+        escaped = escape(key)
         field = cel_type.fields(escaped) if cel_type.fields and escaped else None
         counterpart = right.get(key)
         if field is None:  # not in the schema, so it is compared only if both objects have it
@@ -62,7 +62,7 @@ def _same_fields(cel_type: CelType, left: Any, right: Any, spend: Spend) -> bool
 def _same_items(cel_type: CelType, left: list[Any], right: list[Any], spend: Spend) -> bool:
     """Compare lists: in order, or by each item's identity if the list type is set or map."""
     element_type = cel_type.parameters[0]
-    if cel_type.keys is None:  # an ordinary list; a set has (), and a map has its key fields
+    if cel_type.keys is None:  # an ordinary list
         pairs = zip(left, right, strict=True)
         return all(
             same(element_type, item, counterpart, spend, nested=True) for item, counterpart in pairs

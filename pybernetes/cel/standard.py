@@ -1,17 +1,7 @@
 """The CEL standard library of functions and operators.
 
-An operator's name has `_` for each operand, as in `_+_`. `_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]`
-are here for the checker only; the compiler implements them.
-
-An `Overload` has a name, parameter types, a result type and an implementation. With `member` it is
-called as a method, as in `text.size()`. Kubernetes limits the cost of expressions: `cost` computes
-that of a call from its result and arguments, and `estimate` predicts it from the arguments' sizes
-before anything runs.
-
-An argument's `size` is a range, `Size(least, most)`. An `Estimate` has a worst-case cost, and
-perhaps the size of the result.
-
-`int64`, `uint64`, `duration` and `timestamp` build a value, and raise an error on overflow.
+`_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]` are here for the checker only; the compiler implements
+them.
 
 Source: cel-go common/stdlib/standard.go.
 """
@@ -52,7 +42,6 @@ from .types import (
 )
 from .values import NONE, Duration, Optional, Timestamp
 
-# Type parameters, as in `list(A)` and `map(A, B)`.
 _A: Final = parameter("A")
 _B: Final = parameter("B")
 _LIST: Final = list_of(_A)

@@ -24,6 +24,7 @@ class CelType:
     """The category, such as `int`, `list`, `object` or `opaque`."""
     name: str
     parameters: "tuple[CelType, ...]" = ()
+    """The component types: the item of a list or an optional, or the key and value of a map."""
     size_max: int | None = None
     """The schema's maximum size in characters, bytes, items or entries."""
     fields: Callable[[str], Field | None] | None = None

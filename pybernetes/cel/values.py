@@ -1,4 +1,4 @@
-"""The values of CEL (Common Expression Language) that Python has no built-in type for.
+"""The values of CEL that Python has no built-in type for.
 
 All others are plain: None, bool, int, float, str, bytes, list and dict, as JSON trees have them.
 The functions here copy any value, and find its CEL type.

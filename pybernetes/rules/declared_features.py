@@ -1,7 +1,7 @@
 """The features in a Node's `status.declaredFeatures`, and which of them a pod requires.
 
-The parameters `spec`, `old` and `new` are `PodSpec`s. They are typed `Any` because this package may
-not import `pybernetes.api`. Alpha features are left out, since no pod can use them.
+The parameters `spec`, `old` and `new` are `PodSpec`s. Alpha features are left out, since no pod can
+use them.
 
 Source: k8s.io/component-helpers/nodedeclaredfeatures.
 """

@@ -1,7 +1,6 @@
 """The DRA ResourceClaims that a pod uses; shared by controllers and the scheduler.
 
-`pod` and `claim` are a Pod and a ResourceClaim of `pybernetes.api`. They are annotated as `Any`,
-because this package may not import that one. An `entry` is an item of a pod's
+`pod` is a typed Pod, and `claim` a typed ResourceClaim. An `entry` is an item of a pod's
 `spec.resourceClaims`.
 
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/resourceclaim/resourceclaim.go.

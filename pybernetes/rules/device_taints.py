@@ -1,7 +1,6 @@
 """The taints that DeviceTaintRules add to devices.
 
-A `rule` is a DeviceTaintRule object of `pybernetes.api`. Rules and taints are annotated as `Any`,
-because this package may not import `pybernetes.api`.
+A `rule` is a typed DeviceTaintRule.
 
 Source: Kubernetes pkg/controller/devicetainteviction.
 """

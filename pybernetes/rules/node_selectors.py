@@ -1,7 +1,6 @@
 """Node selectors: matches the terms of a node affinity against nodes.
 
-`pod_spec` and `node_affinity` are a PodSpec and a NodeAffinity. They are annotated as `Any`,
-because this layer may not import `pybernetes.api`.
+`pod_spec` is a typed PodSpec, and `node_affinity` a typed NodeAffinity.
 
 Source: Kubernetes component-helpers/scheduling/corev1/nodeaffinity.
 """

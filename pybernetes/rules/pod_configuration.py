@@ -1,6 +1,6 @@
 """Finds the ConfigMaps and Secrets that a pod's containers and volumes read.
 
-A PodSpec is the typed view of `pybernetes.api`, which this layer may not import.
+The functions take a typed PodSpec.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,8 @@
 """Matches PersistentVolumes (PVs) to claims (PVCs); shared by the binder and the scheduler.
 
-PVCs, PVs and StorageClasses are the typed views of `pybernetes.api`, which this layer may not
-import. Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go,
+PVCs, PVs and StorageClasses are typed objects here.
+
+Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go,
 pv_helpers.go).
 """
 

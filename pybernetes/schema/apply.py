@@ -1,22 +1,9 @@
 """Server-side apply on JSON trees: list fields, compare, merge and remove fields.
 
-Each function walks a value together with its `Shape` (`shapes.py`), which is one of these:
-
-- ATOMIC: the value is owned and replaced as a whole.
-- A list whose items have an identity. `shape.items` is their shape, and None for all other shapes.
-- An object, whose schema is `shape.type`, or a map, whose values have the shape `shape.members`.
-  `shape.at(name)` is a member's shape. Loops first try `shape.step_and_shape_cache`, for speed.
-- Open (`shape.is_open`): the schema does not say, so `resolved` derives the shape from the value.
-
-A field set (`fieldsets.py`) has the FieldsV1 form of managedFields. It is a tree of *steps*, which
-are path elements such as `f:spec`. LEAF marks a field without children, and SELF a field that is in
-the set along with its children. The fields of `{"ports": [{"port": 80}]}` are
+Each function walks a value together with its shape (see `shapes`). The fields that it finds are a
+field set (see `fieldsets`). Those of `{"ports": [{"port": 80}]}` are
 
     {"f:ports": {'k:{"port":80}': {SELF: LEAF, "f:port": LEAF}}}
-
-Three imported helpers appear throughout. `steps(shape, value)` pairs each item of a list with its
-step. `members(value)` returns an object as it is, and {} for null. `shortened(fields)` turns
-`{SELF: LEAF}` into LEAF.
 
 No function modifies its input trees; results share the unchanged parts.
 

@@ -34,7 +34,7 @@ _SPECIAL: Final = {
 @cache
 def declare(type_: Type) -> CelType:
     """Return the CEL type of a built-in message; its fields are resolved lazily."""
-    if type_.json:  # the name of the message's custom JSON form, such as "quantity"
+    if type_.json:
         return _SPECIAL.get(type_.json, cel.DYN)
 
     def find(escaped: str) -> cel.Field | None:

@@ -48,7 +48,7 @@ class CustomType(ShapedType):
         self.package = resource.api_version
         self.group = resource.group
         self.version = resource.version
-        self.json = ""  # an ordinary JSON object, not a special form such as a quantity
+        self.json = ""
         # These describe a protobuf message. They stay empty, since `handling` has the schema.
         self.atomic = False
         self.kind = None

@@ -66,6 +66,7 @@ class Owned:
 
 
 Managers = dict[Manager, Owned]
+"""The parsed form of an object's managedFields."""
 
 
 def read(entries: Any, *, is_stored: bool = False) -> Managers:
@@ -101,7 +102,7 @@ def _is_field_set(fields: Any, depth: int = 0) -> bool:
     if not isinstance(fields, dict) or depth >= DEPTH_MAX:
         return False
     for step, children in fields.items():
-        is_valid_step = step == fieldsets.SELF or step[:2] in _STEP_PREFIXES  # SELF is "."
+        is_valid_step = step == fieldsets.SELF or step[:2] in _STEP_PREFIXES
         if not is_valid_step or not _is_field_set(children, depth + 1):
             return False
     return True

@@ -29,7 +29,7 @@ def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Js
     With `is_status` only the status is aligned, and otherwise only the rest, since a write changes
     just one of them. Custom resources need no alignment.
     """
-    if type_.handling is not None:  # a custom resource
+    if type_.handling is not None:
         return old
     return _align_members(_written_fields(type_, is_status), old, new)
 
@@ -46,7 +46,7 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
     """Align these fields of two objects; return `old` itself if it needs no change."""
     result: Json | None = None  # a copy of `old`, made at the first change
     for field in fields:
-        name = field.json  # the field's name in JSON
+        name = field.json
         old_value = old.get(name)
         new_value = new.get(name)
         if old_value == new_value and (name in old) == (name in new):
@@ -58,7 +58,7 @@ def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
             else:
                 del new[name]
             continue
-        if old_value is None or new_value is None or field.type is None:  # a scalar has no type
+        if old_value is None or new_value is None or field.type is None:
             continue
         aligned_value = _align_field(field, field.type, old_value, new_value)
         if aligned_value is not old_value:
@@ -105,6 +105,6 @@ def _is_ambiguous(field: Field, ancestors: frozenset[Type]) -> bool:
     type_ = field.type
     if type_ is None or type_ in ancestors:
         return False
-    if type_.json:  # a type with its own JSON form, such as a time or a quantity
+    if type_.json:
         return type_.json == _QUANTITY_FORM
     return any(_is_ambiguous(child, ancestors | {type_}) for child in type_.fields.values())

@@ -23,6 +23,7 @@ Fields: TypeAlias = dict[str, "Fields"]
 
 SELF: Final = "."
 LEAF: Final[Fields] = {}
+"""The value of a field without children, and also the empty set."""
 _ONLY_SELF: Final[Fields] = {SELF: LEAF}
 """A leaf in explicit form.
 

@@ -5,19 +5,14 @@ after it. `ignored` is the set of fields that the write cannot own, such as the 
 the main resource. Each manager's fields are recorded in the API version that it used, so objects
 are converted to that version before they are compared.
 
-`Managers` maps each manager to the set of fields that it owns. A set (`Fields`) is a tree as in
-managedFields, such as `{"f:spec": {"f:replicas": {}}}`; `LEAF`, which is `{}`, is also the empty
-set. Suppose that A has applied `replicas` and `paused`:
+Suppose that the manager A has applied `replicas` and `paused`:
 
 - B updates `replicas`: that field passes to B.
 - B applies another value for `replicas`: that is a conflict with A, unless B forces it.
 - A applies only `replicas`: `paused` is removed from the object, unless another manager owns it.
 
-A type's *shape* says how its lists and maps merge. Go writes some unset fields as `null`, which
-affects who owns them, so `with_nulls` adds those before a comparison.
-
-`fieldsets.difference(a, b)` removes exactly the fields in `b`, whereas `fieldsets.without` also
-removes everything below them. `capped` merges the oldest Update entries if there are too many.
+Go writes some unset fields as `null`, which affects who owns them, so `with_nulls` adds those
+before a comparison.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal and
 structured-merge-diff merge/update.go.

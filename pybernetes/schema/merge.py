@@ -13,9 +13,7 @@ The result shares its untouched parts with the current tree, so neither may be m
 It may still contain nulls and directives where Kubernetes leaves them too; schema normalisation
 handles those later.
 
-Merging a list has two steps: combining the items, and ordering them. A `MergeKey` identifies items
-by their merge key, or by their whole value if the key is "". `interleaved` puts some items in the
-requested order, and places the others between them according to their previous order.
+Merging a list has two steps: combining the items, and ordering them (see `merge_lists`).
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
@@ -111,7 +109,7 @@ def _field(type_: Type | None, key: str) -> Field:
     if type_ is None:
         raise ValueError("merging an object in json but data type is not struct, instead is: map")
     field = type_.fields.get(key)
-    if field is None or type_.json:  # `json` marks a special JSON form, such as a quantity
+    if field is None or type_.json:
         raise ValueError(
             f'unable to find api field in struct {type_.short_name} for the json field "{key}"'
         )

@@ -1,6 +1,6 @@
 """Lists in a strategic merge patch: matching items by merge key, and ordering the result.
 
-The error messages are those of Kubernetes, so `golang` prints values and types as Go does.
+The error messages are those of Kubernetes.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """

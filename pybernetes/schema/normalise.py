@@ -13,9 +13,6 @@ For a container, `{"name": "a", "args": [], "workingDir": "", "colour": "red"}` 
 `workingDir`, which are empty, and `colour`, which is a problem. It gains `"resources": {}`, since
 Go always writes that struct.
 
-`field.json` is a field's key, and `field.type` is None for a plain scalar. `type_.json` names a
-special JSON form, such as "quantity".
-
 This runs for each field of each write. Hence the inlined cases, and `__class__ is` for type checks.
 """
 
@@ -37,7 +34,7 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     `unchanged` names top-level keys whose values come from the stored object, and so are already
     normalised. They are skipped, except in custom resources.
     """
-    if type_.handling is not None:  # a custom resource
+    if type_.handling is not None:
         return type_.handling.normalise(tree)
     problems: list[_PendingProblem] = []
     skipped = {name: tree[name] for name in unchanged}

@@ -3,10 +3,6 @@
 Go writes null for an unset time, and for an unset pointer, list or map without `omitempty`. Our
 stored trees have no nulls, and gRPC serves them as they are. The nulls are added wherever a client
 could notice their absence: in REST responses, JSON patches, admission requests and managedFields.
-
-A tree is parsed JSON. A `Type` describes one API message, and a `Field` one of its members.
-`field.json` is the member's JSON name, whereas `type_.json` names a special JSON form, such as
-"time", and is empty for an ordinary object.
 """
 
 from contextlib import suppress
@@ -66,7 +62,7 @@ def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
 
 def has_nulls(type_: Type) -> bool:
     """Return whether a value of the type can contain such a null."""
-    is_built_in = type_.handling is None  # only custom resources have a `handling`
+    is_built_in = type_.handling is None
     return is_built_in and _null_paths(type_) != ((), ())
 
 
@@ -81,7 +77,7 @@ def _is_nullable(field: Field) -> bool:
 @cache
 def _null_paths(type_: Type) -> tuple[tuple[str, ...], tuple[tuple[Field, Type], ...]]:
     """Return the names of a type's nullable fields, and the fields that have nulls deeper down."""
-    if type_.json:  # a special JSON form, such as a quantity, has no members
+    if type_.json:  # a form has no members
         return (), ()
     fields = type_.fields.values()
     fields_with_nulls = tuple(

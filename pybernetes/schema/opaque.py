@@ -51,7 +51,7 @@ class _ComparedByText(Opaque):
 
 def occurs_in(type_: Type) -> bool:
     """Return whether a value of the type can contain opaque JSON."""
-    is_built_in = type_.handling is None  # only custom resources have a `handling`
+    is_built_in = type_.handling is None
     return is_built_in and bool(_fields_with_opaque_json(type_))
 
 
@@ -136,7 +136,7 @@ def _places(type_: Type, tree: Any, path: _Path = ()) -> Iterator[tuple[_Path, J
 @cache
 def _fields_with_opaque_json(type_: Type) -> tuple[tuple[Field, Type], ...]:
     """Return the fields that are or contain opaque JSON, with their types."""
-    if type_.json:  # a special JSON form, such as a quantity, has no members
+    if type_.json:  # a form has no members
         return ()
     return tuple(
         (field, field.type)

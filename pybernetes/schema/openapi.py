@@ -53,7 +53,7 @@ def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> 
 def documents(scheme: Scheme) -> Mapping[str, Callable[[], Json]]:
     """Return a builder for each document, by its root path, such as `apis/apps/v1`."""
     builders: dict[str, Callable[[], Json]] = {}
-    for path in overview(scheme):  # the discovery paths, such as /apis/ and /version/
+    for path in overview(scheme):
         builders[path.path.strip("/")] = partial(_build, scheme, [path], extra=[])
     for group, version in scheme.group_versions():
         builders[root(group, version)] = partial(document, scheme, group, version)

@@ -1,7 +1,6 @@
 """Every path and operation of the API, for OpenAPI v2 and v3.
 
-The `Scheme` is the registry of the API's resources and of their schemas (`Type`). The `_VERBS`
-table at the end of this file says how each Kubernetes verb appears as an operation.
+The `_VERBS` table at the end of this file says how each Kubernetes verb appears as an operation.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/installer.go and openapi/openapi.go
 (operation IDs, tags and response types).

@@ -1,11 +1,6 @@
 """OpenAPI schemas of kinds: fields, list merge strategies and defaults.
 
-The schemas are derived from the `Type` and `Field` descriptions of our protobuf messages. A type
-whose `json` is set has a special JSON form, such as "quantity". A `Published` type, that of a
-custom resource, brings its own schema.
-
-A field's `type` is the message type of its values, and None for a scalar. Its `default` is `ABSENT`
-if none is declared.
+The schemas are derived from our protobuf messages. Those of custom resources come from `published`.
 
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/generators, whose conventions clients expect.
 """

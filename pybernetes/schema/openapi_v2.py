@@ -46,7 +46,7 @@ _SECURITY: Final = {
 
 def document(scheme: Scheme) -> Json:
     """Return the OpenAPI v2 document."""
-    api_paths = list(overview(scheme))  # the discovery paths, such as /apis/ and /version/
+    api_paths = list(overview(scheme))
     types: list[Type] = []
     for group, version in scheme.group_versions():
         api_paths += paths(scheme, group, version)
@@ -54,9 +54,8 @@ def document(scheme: Scheme) -> Json:
     api_paths.sort(key=lambda path: path.path)
     # Define these types, the operations' bodies, and every type that their fields refer to.
     used = reachable([*types, *bodies(api_paths)])
-    untyped_names = untyped_of(api_paths)  # schemas without a `Type`, such as that of a patch
+    untyped_names = untyped_of(api_paths)
     definitions = schemas(used, scheme, *untyped_names)
-    # A `Published` type, such as a custom resource, brings its own simplified schema for v2.
     definitions |= {
         type_.openapi_name: type_.simple_schema for type_ in used if isinstance(type_, Published)
     }

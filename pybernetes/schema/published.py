@@ -32,7 +32,7 @@ class Published(Type):
         self.package = f"{group}/{version}"
         self.group = group
         self.version = version
-        self.json = ""  # an ordinary object, without a special JSON form such as `quantity`
+        self.json = ""
         self.atomic = False
         self.kind = None
         self.own_fields = ()

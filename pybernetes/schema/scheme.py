@@ -1,10 +1,6 @@
 """The scheme: the registry that finds each kind's type and resource, with its names and scope.
 
-A `Type` describes one protobuf message of the API, such as Pod or PodSpec, and `Types` holds all of
-them. They are read from `kube.fds`, a compiled FileDescriptorSet.
-
-`Type.kind` is not a name: it holds the plural, scope and verbs of a kind, and is None for a nested
-message such as PodSpec. The name of the kind is `Type.short_name`.
+The types are read from `kube.fds`, a compiled FileDescriptorSet.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -2,8 +2,8 @@
 
 An atomic value is owned and replaced as a whole. A granular one has parts with owners of their own:
 the fields of a struct, the entries of a map, or the items of an associative list, which are
-identified by key fields or by their value. A *step*, or path element, names such a part in
-managedFields, such as `f:name` or `k:{"port":80}`. A *member* is a struct's field or a map's entry.
+identified by key fields or by their value. In managedFields, a step names such a part (see
+`fieldsets`). A *member* is a struct's field or a map's entry.
 
 For example, a PodSpec is a struct. Its `nodeSelector` is atomic. Its `containers` are an
 associative list with steps such as `k:{"name":"web"}`, and each item is a struct again.
@@ -82,7 +82,7 @@ def of_type(type_: Type) -> Shape:
 
 @cache
 def _of_message(type_: Type) -> Shape:
-    has_special_json_form = bool(type_.json)  # such as a Quantity, which is a string in JSON
+    has_special_json_form = bool(type_.json)
     return ATOMIC if has_special_json_form or type_.atomic else Shape(type=type_)
 
 
@@ -185,7 +185,7 @@ def steps(shape: Shape, value: Any) -> list[tuple[str, Any]]:
 
 def empty(type_: Type) -> dict[str, Any]:
     """Return a type's zero value as Go serializes it. The result must not be modified."""
-    is_built_in = type_.handling is None  # only custom resources have `handling`
+    is_built_in = type_.handling is None
     return _empty_message(type_) if is_built_in else {}
 
 
@@ -194,9 +194,9 @@ def _empty_message(type_: Type) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in type_.fields.values():
         if field.is_struct_by_value and field.is_single and field.type is not None:
-            special_form = field.type.json  # set for a type such as Quantity
+            special_form = field.type.json
             zero = scalars.ZERO.get(special_form) if special_form else empty(field.type)
-            result[field.json] = zero  # `field.json` is the field's name in JSON
+            result[field.json] = zero
         elif field.keeps_empty:
             can_be_nil = field.has_presence or not field.is_single  # a pointer, a slice or a map
             result[field.json] = None if can_be_nil else ZERO[field.scalar]

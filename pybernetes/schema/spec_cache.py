@@ -55,7 +55,6 @@ class SpecCache:
 
     def add(self, key: Key, normalised: Json) -> None:
         """Cache the normalised form of a valid spec."""
-        # `trimmed` frees the spare capacity of orjson's output, up to ten times its length.
         encoded = trimmed(orjson.dumps(normalised))
         type_, original = key
         self._entries[type_, trimmed(original)] = encoded

@@ -1,7 +1,7 @@
 """Checks that an apply configuration has only the schema's fields, with the right types.
 
 This is stricter than a create: an unknown field is an error and is not pruned, because the field
-manager must own exactly what it sent. The module `golang` prints values as Go's messages do.
+manager must own exactly what it sent.
 
 Source: structured-merge-diff typed/{validate,helpers}.go.
 """
@@ -21,7 +21,7 @@ _FREE_FORMS: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_str
 
 def faults(type_: Type, value: Any) -> list[str]:
     """Return a value's schema violations, each with its path."""
-    if type_.handling is not None:  # a custom resource, which has a checker of its own
+    if type_.handling is not None:
         return type_.handling.faults(value)
     return [f"{path}: {reason}" if path else reason for path, reason in _check_object(type_, value)]
 
@@ -52,7 +52,6 @@ def _wrong_kind(kind: str, value: Any) -> _Violations:
 
 
 def _check_object(type_: Type, value: Any) -> _Violations:
-    # `type_.json` names a special JSON form, such as "quantity". Ordinary objects have none.
     if value is None or type_.json in _FREE_FORMS:
         return ()
     if type_.json == "strings":
@@ -94,8 +93,7 @@ def _check_list(field: Field, items: Any) -> _Violations:
     if not isinstance(items, list):
         return _wrong_kind("list", items)
     result: list[tuple[str, str]] = []
-    # A step identifies an item as in managedFields, such as `k:{"port":80}`. `path_text` formats it
-    # for messages. The items of an atomic list have no steps.
+    # The items of an atomic list have no steps.
     to_step = shape_of(field).step
     seen: set[str] = set()
     for index, item in enumerate(items):

@@ -175,6 +175,7 @@ class Type:
         self._proto = proto
         rules = proto.options.Extensions[types.message_rules_option]
         self.short_name: str = proto.name
+        """The message's name, such as `PodSpec`. For a kind, this is the name of the kind."""
         self.package: str = file.package.removeprefix(PACKAGE)
         self.group: str = file.options.Extensions[types.group_option]
         self.version: str = file.options.Extensions[types.version_option]
@@ -184,6 +185,7 @@ class Type:
         self.kind: KindRules | None = (
             _kind_rules(self, rules.kind) if rules.HasField("kind") else None
         )
+        """The plural, scope and verbs of a kind; None for a nested message such as PodSpec."""
 
     def __repr__(self) -> str:
         return f"<Type {self.name}>"

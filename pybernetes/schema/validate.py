@@ -5,9 +5,6 @@ Status is not validated, because components report observed state.
 
 Each type gets one checker, a closure that is built on first use. A type with no rules at any depth
 has none, so its values are not walked.
-
-A `Type` describes an API struct, and a "tree" is its value as JSON. For a `Field`, `json` is its
-key in the tree, and `type` is its struct type (None for a scalar).
 """
 
 import json
@@ -31,8 +28,8 @@ _REQUIRED_MESSAGE: Final = "Required value"
 
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
     """Return the structural errors of a normalised tree; `path` is the tree's field path."""
-    # Only the types of custom resources have `handling`. They are skipped, because `@cache` below
-    # would keep them alive forever.
+    # The types of custom resources are skipped, because `@cache` below would keep them alive
+    # forever.
     if type_.handling is not None:
         return []
     causes: list[Cause] = []
@@ -84,7 +81,7 @@ def _has_rules(type_: Type) -> bool:
 
 
 def _search_for_rules(type_: Type, seen: set[Type]) -> bool:
-    if type_.json or type_ in seen:  # a special JSON form, such as a quantity, has no fields
+    if type_.json or type_ in seen:  # a form has no fields
         return False
     seen.add(type_)
     return any(

@@ -12,9 +12,6 @@ The wrapping messages are written by hand. Each has two fields:
     a list        metadata      items
     WatchEvent    type          object, which has the body in its own field 1
 
-`FIELD_1 + delimited(data)` writes field 1: its one-byte tag, the length of `data`, and `data`.
-`parts(message)` does the reverse, and returns the fields by number.
-
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go and
 pkg/runtime/types_proto.go.
 """

@@ -4,16 +4,12 @@ The trees have the fields that Go would serialize, and need normalising like any
 fields are skipped, a message split into several parts is merged, and repeated numbers may be
 packed.
 
-Each type gets one decoder, a closure with a table of field handlers by tag; a tag is
-`number << 3 | wire_type`. A recursive type has one decoder per level, which bounds the nesting.
-Most varints are a single byte, at most 0x7F, and are read inline to save a call. A form is a
-message with a special JSON value, such as a time or a quantity (`wire_forms.py`).
+Each type gets one decoder, a closure with a table of field handlers by tag (see `wire_parts`). A
+recursive type has one decoder per level, which bounds the nesting. Most varints are a single byte,
+at most 0x7F, and are read inline to save a call. `wire_forms` decodes the types that have a form.
 
 For example, an ObjectMeta that starts with `0a 03 77 65 62` has the tag 0x0a (field 1, wire type
 BYTES) and the length 3, and so decodes to `{"name": "web"}`.
-
-`Field.json` is a field's JSON name. `Type.json` is the name of the type's form, or "" for an
-ordinary message.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """

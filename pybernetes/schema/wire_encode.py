@@ -6,14 +6,12 @@ structs) are written even when empty, pointer fields only when set.
 Each type gets one encoder, a closure that is built on first use. It holds a list with the encoding
 of each field when absent, copies that list, and overwrites the entries of the fields that are
 present. A head is what precedes a field's value: its tag, and in `_heads` also its length.
-`delimited` puts the length in front of bytes.
 
 For example, a type with the non-pointer strings `name = 1` and `value = 2` has the list
 `[0a 00, 12 00]`: two tags, each with the length 0. Encoding `{"value": "x"}` replaces the second
 entry, and joins the list to `0a 00 12 01 78`.
 
-A type with `Type.json` set has a special "form" in JSON, such as a Quantity, which is a string
-there. `wire_forms` encodes those.
+`wire_forms` encodes the types that have a form.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """

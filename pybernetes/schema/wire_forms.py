@@ -14,9 +14,6 @@ r"""Encodes and decodes the protobuf messages whose JSON form is not an object o
 The encoders write the tags as literals: `\x08` and `\x10` start the varint fields 1 and 2, and
 `\x0a`, `\x12` and `\x1a` the length-delimited fields 1, 2 and 3.
 
-`Type.json` is the name of a type's form. `delimited` prefixes bytes with their length. `parts`
-parses a message into a dictionary from field number to value, which is an integer or bytes.
-
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/time_proto.go and
 pkg/api/resource/quantity_proto.go.
 """

@@ -11,6 +11,7 @@ VARINT, FIXED64, BYTES, GROUP, GROUP_END, FIXED32 = range(6)
 """Wire types."""
 
 FIELD_1: Final = b"\x0a"
+"""The tag of a length-delimited field 1: `FIELD_1 + delimited(data)` is that whole field."""
 FIELD_2: Final = b"\x12"
 """The tags of fields 1 and 2 with the wire type BYTES, which strings and messages have."""
 

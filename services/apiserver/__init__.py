@@ -27,8 +27,10 @@ To follow a request such as `kubectl apply`, read these modules in order:
     storage                  the etcd client and the watch caches
     config, settings, core   flags and files; the pure rules of each resource
 
-Four names recur. A `tree` is an object as parsed JSON, and `raw` is that JSON as bytes. An `entry`
-is an object in the watch cache. `served` is a resource in one API version, with its schema.
+Some names recur. A `tree` is an object as parsed JSON, and `raw` is that JSON as bytes. An `entry`
+is an object in the watch cache. `served` is a resource in one API version, with its schema; in a
+request, it is the version that the client asked for. `stored` is that resource in its storage
+version. A resource's *strategy* has its own rules (`core/resource.py`).
 
 The main design decisions:
 

@@ -31,9 +31,8 @@ async def start(
 ) -> Service:
     """Wait for the store, start serving, and return a `Service` that has the shutdown function.
 
-    An API server may have several worker processes, and `join` connects this one to the others.
+    `join` connects this worker to the others.
     """
-    # `base` has the settings, clients and caches from which everything else is built.
     base = await connect(config, tasks, resources, join)
 
     bootstrap = background.build_bootstrap(base)
@@ -61,7 +60,7 @@ async def start(
     background.start_cluster_trust(base)
     background.start_aggregator(base, writes.registry, servers)
     background.start_expiry(base, servers.recorder)
-    # This publishes the server's endpoints. `withdraw`, if there is one, removes them again.
+    # `withdraw`, if there is one, removes the server's endpoints again.
     withdraw = background.advertise(base, bootstrap)
     return Service(partial(_drain, base, servers, withdraw))
 

@@ -1,8 +1,7 @@
 """Settings of pybernetes-apiserver.
 
-Each `option(default, help)` is a command-line flag. Through its base class, `Config` also has the
-flags for authentication, authorization, encryption, auditing and flow control. A `checking` block
-adds a flag's name and value to any ValueError raised inside it.
+Through its base class, `Config` also has the flags for authentication, authorization, encryption,
+auditing and flow control.
 """
 
 import ipaddress
@@ -278,7 +277,7 @@ def _check_advertised_address(config: Config) -> None:
     if is_before_1_37:
         return
     if not ipaddress.ip_address(address).is_loopback:
-        # `reachable` yields an error for an unspecified or link-local address. Raise the first.
+        # Raise the first error.
         for cause in ips.reachable("--advertise-address", address):
             raise ValueError(f"{cause.field}: {cause.message}")
 

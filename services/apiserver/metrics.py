@@ -1,11 +1,6 @@
 """The API server's Prometheus metrics, with Kubernetes' names so that its dashboards work.
 
-Other parts of the server do the counting; this module only reads their numbers. `labelled` builds a
-metric from its name, its help text, its label names, and pairs of label values and a number.
-
-The `Recorder` has a *series* of counters for each kind of request. `series.labels` are the values
-of LABELS (verb, group, version, resource, subresource and scope). `series.key` is the same tuple
-with the value of `dry_run` appended.
+Other parts of the server do the counting; this module only reads their numbers.
 """
 
 from collections import Counter

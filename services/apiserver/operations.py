@@ -1,11 +1,7 @@
 """The verbs of the API on any resource and subresource, for REST and gRPC alike.
 
 A request arrives here after authorization. This module decodes its body and dispatches it, mostly
-to `reading/` or `writing/`. A `Target` is what the request addresses: the resource type (`served`),
-namespace, name and subresource, along with the requesting user.
-
-Before a write, `_pacing.wait` delays the request if the server is overloaded. A body's warnings are
-returned with the result; `warn_on_error` makes sure that they also reach the client on failure.
+to `reading/` or `writing/`.
 """
 
 from collections.abc import Callable, Sequence

@@ -40,7 +40,6 @@ def start_encryption(
     from .storage.encryption import settings
     from .storage.encryption.transformer import Transformer
 
-    # `layout.owner` is a function that finds the resource to which a store key belongs.
     transformer = Transformer(settings.read(file), layout.owner, clock, ids)
     if config.encryption_provider_config_automatic_reload:
         tasks.create_task(settings.follow(file, transformer), name="encryption")

@@ -1,8 +1,7 @@
 """The subresources whose request body is acted on and not stored: binding, eviction and token.
 
 `Operations.create` dispatches to them. Each decodes its body, runs admission on it, and then acts
-on the pod or ServiceAccount that the request names. A body's warnings are returned with the result;
-`warn_on_error` makes sure that they also reach the client on failure.
+on the pod or ServiceAccount that the request names.
 """
 
 from dataclasses import replace

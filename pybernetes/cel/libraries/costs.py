@@ -1,9 +1,6 @@
 """Computes the costs of CEL functions that read or copy their whole first argument.
 
-The `_cost` functions compute a call's actual cost from its result and arguments.
-
-The `_estimate` functions compute the worst case at compile time. `size.most` is the largest size
-that an argument can have. `bounded` caps a cost at the number that stands for "unbounded".
+The `_cost` functions compute a call's actual cost, and the `_estimate` functions its worst case.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/cost.go.
 """

@@ -1,8 +1,5 @@
 """The CEL format library: `!format.dns1123Label().validate(self.name).hasValue()`.
 
-`Optional` is CEL's optional value, not Python's type, and NONE is `optional.none()`. An `Overload`
-declares a CEL function by its name, parameter types, result type and implementation.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/format.go.
 """
 
@@ -145,7 +142,7 @@ def _validate_estimate(_format: Argument, text: Argument) -> Estimate:
     """Return `_validate_cost` for the longest possible text, at compile time."""
     text_cost = text.size.worst_cost(COST_PER_CHARACTER)
     pattern_cost = ceil_multiply(_PATTERN_LENGTH_MAX, COST_PER_PATTERN_CHARACTER)
-    return Estimate(bounded(text_cost * pattern_cost))  # capped at the largest possible cost
+    return Estimate(bounded(text_cost * pattern_cost))
 
 
 def _format_getter(name: str) -> Overload:

@@ -1,9 +1,5 @@
 """The CEL list libraries: `self.ports.isSorted()`, `self.names.distinct()`.
 
-Kubernetes limits what an expression may cost. So besides its implementation, each `Overload` has a
-`cost`, which a call is charged when it runs, and an `estimate` of the worst case, which is computed
-at compile time from the sizes that the arguments can have.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/lists.go, and cel-go,
 ext/lists.go, version 3.
 """
@@ -80,7 +76,7 @@ def total_duration(items: list[Duration]) -> Duration:
 
 def index_of(items: list[Any], value: Any) -> int:
     """Return the position of the first item that is equal, or -1."""
-    spend = costs.meter()  # `equal` reports its work to this, which raises at the cost limit
+    spend = costs.meter()
     return next((index for index, item in enumerate(items) if equal(item, value, spend)), -1)
 
 
@@ -117,7 +113,7 @@ def flatten(items: list[Any], depth: int = 1) -> list[Any]:
 
 def range_of(end: int) -> list[int]:
     """Return the integers from 0 up to `end`, exclusive."""
-    costs.check_cost(end)  # raises before a huge list is built
+    costs.check_cost(end)
     return list(range(end))
 
 
@@ -149,12 +145,9 @@ def _sort_key(value: Any) -> Any:
 
 
 def _list_estimate(factor: float, size: Size) -> Estimate:
-    """Return the estimate for building a list, at a cost of `factor` for each item.
-
-    A `Size` is a range of lengths, from `least` to `most`.
-    """
+    """Return the estimate for building a list, at a cost of `factor` for each item."""
     worst_cost = size.worst_cost(factor) + _CALL_COST
-    return Estimate(bounded(worst_cost), size)  # `bounded` caps it at UNBOUNDED
+    return Estimate(bounded(worst_cost), size)
 
 
 def _exact_size(size: int) -> Size:

@@ -1,11 +1,5 @@
 """The CEL IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP(self.address)`.
 
-A function's `cost` is charged for each call. Its `estimate` is the worst case, which is computed
-from the arguments' sizes when a rule is compiled.
-
-An `Overload` takes the function's name, argument types, result type and implementation;
-`member=True` makes it a method.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library, ip.go and cidr.go.
 """
 

@@ -56,10 +56,7 @@ def _cost(_result: Any, text: str, pattern: str, *_limit: int) -> int:
 
 
 def _estimate(text: Argument, pattern: Argument, *_limit: Argument) -> Estimate:
-    """Return `_cost` for the longest possible arguments, and the range of the result's size.
-
-    `bounded` caps a number at the value that stands for "unlimited".
-    """
+    """Return `_cost` for the longest possible arguments, and the range of the result's size."""
     text_length_max = text.size.most
     text_cost = ceil_multiply(bounded(text_length_max + 1), COST_PER_CHARACTER)
     pattern_cost = ceil_multiply(pattern.size.most, COST_PER_PATTERN_CHARACTER)

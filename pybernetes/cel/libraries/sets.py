@@ -1,8 +1,5 @@
 """The CEL sets library, which works on lists: `sets.contains(self.allowed, self.used)`.
 
-Two guards raise CostExceeded at the cost limit of an expression. `check_cost` refuses too many
-pairs of items in advance, and the function that `meter` returns adds up the comparisons' costs.
-
 Source: cel-go, ext/sets.go.
 """
 
@@ -37,17 +34,14 @@ def intersects(items: list[Any], others: list[Any]) -> bool:
 
 
 def _set_function(name: str, function: Callable[..., bool], passes: int = 1) -> Overload:
-    """Declare a function of two lists, whose cost is `passes` comparisons per pair of items.
-
-    `cost` is charged at run time, and `estimate` is its upper bound at compile time.
-    """
+    """Declare a function of two lists, whose cost is `passes` comparisons per pair of items."""
 
     def cost(_result: bool, items: list[Any], others: list[Any]) -> int:
         return len(items) * len(others) * passes + 1
 
     def estimate(items: Argument, others: Argument) -> Estimate:
         pairs_max = items.size.product(others.size).most
-        return Estimate(bounded(pairs_max * passes + 1))  # capped at the largest possible cost
+        return Estimate(bounded(pairs_max * passes + 1))
 
     return Overload(name, (_ANY_LIST, _ANY_LIST), BOOL, function, cost=cost, estimate=estimate)
 

@@ -1,10 +1,6 @@
 """The CEL strings library: `'a,b'.split(',')`, `name.lowerAscii()`, `strings.quote(name)`.
 
-Positions count characters. Each function has a cost that is charged when it runs, and an estimate:
-its worst-case cost and result length, from the `least` and `most` lengths of its arguments.
-
-`bounded` caps a number at UNBOUNDED. At run time, `costs.check_length` raises CostExceeded before
-a string is built that is too long for the cost limit.
+Positions count characters.
 
 Source: cel-go, ext/strings.go, version 2.
 """

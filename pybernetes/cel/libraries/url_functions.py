@@ -50,8 +50,6 @@ def _getter(name: str, part: Callable[[urls.Url], Any], result: CelType = STRING
 
 URLS: Final = Library(
     (
-        # An Overload has a name, parameter types, a result type and an implementation. `cost` is
-        # charged when it runs, and `estimate` is the worst case at compile time.
         Overload("url", (STRING,), URL, url, cost=read_cost, estimate=rewrite_estimate),
         Overload("isURL", (STRING,), BOOL, is_url),
         _getter("getScheme", lambda parts: parts.scheme),

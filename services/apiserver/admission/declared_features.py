@@ -28,7 +28,6 @@ class NodeDeclaredFeatureValidator(ResizePlugin):
         required = declared_features.required_by_update(old, new)
         if not node_name or not required:
             return
-        # `_objects` has the API server's caches. The "" is the namespace, which nodes lack.
         node = self._objects.of(NODES).get(paths.key(NODES, "", node_name))
         if node is None:
             raise attributes.forbidden(f'node "{node_name}" not found')

@@ -72,7 +72,6 @@ class ImagePolicyWebhook:
             log.warning("image policy webhook call failed", why=str(error))
             if not self._fails_open:
                 raise attributes.forbidden(str(error)) from None
-            # `annotate` adds an annotation to the current request's audit event.
             request_notes.annotate(f"{_ANNOTATION_PREFIX}failed-open", "true")
             return
         for key, text in trees.dict_at(status, "auditAnnotations").items():

@@ -70,7 +70,7 @@ class LoopbackEndpoints:
             cause
             for path, address in loopback_addresses
             if address not in old_addresses
-            for cause in ips.reachable(path, address)  # yields the error for a loopback address
+            for cause in ips.reachable(path, address)
         ]
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)

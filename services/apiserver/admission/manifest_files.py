@@ -140,7 +140,6 @@ class ManifestDirectory:
         trees.dict_at(tree, "metadata").pop("resourceVersion", None)
         # Complete and validate the object in place, as a create request would. Nothing is stored.
         self._preparer.prepare_create(tree, served, "", Options())
-        # The extra key STATIC tells admission that the object comes from a file.
         yield resource, tree | {STATIC: True}
 
 

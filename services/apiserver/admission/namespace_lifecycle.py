@@ -45,7 +45,6 @@ class OpenNamespaces:
     async def admit(self, attributes: Attributes) -> None:
         """Raise unless the object's namespace exists and is not terminating."""
         entry = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
-        # The fast path searches the namespace's JSON bytes without decoding them.
         if entry is not None and is_certainly_active(entry.raw):
             return
         tree = await namespace_of(self._caches, attributes.namespace)

@@ -33,8 +33,7 @@ class NetworkPolicyEnforcement:
     async def validate(self, attributes: Attributes) -> None:
         """Warn once for each cause. Simulated nodes have no traffic, and do not count."""
         # A node's state is the value of its annotation: ENFORCED, or the reason why the node does
-        # not enforce policies. It is None without the annotation. The cache holds objects in
-        # segments, and the empty key prefix selects them all.
+        # not enforce policies. It is None without the annotation.
         states = [
             trees.dict_at(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
             for segment in self._caches.of(NODES).segments("")

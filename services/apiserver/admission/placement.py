@@ -1,10 +1,7 @@
 """Admission plugins for pod placement.
 
 They are TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and
-LimitPodHardAntiAffinityTopology. A plugin's `admit` changes `attributes.new`, the JSON object being
-written, in place.
-
-The admission chain may reuse a plugin's result for an equal object, unless `cache_key` is None.
+LimitPodHardAntiAffinityTopology.
 """
 
 from collections.abc import Mapping
@@ -134,7 +131,7 @@ def _check_no_conflict(
 def selector_of(text: str) -> dict[str, str]:
     """Parse `key=value,key=value` into labels.
 
-    Raises Unexplained, an API error without a `reason`, in Kubernetes' wording.
+    Raises Unexplained, in Kubernetes' wording.
     """
     if not text:
         return {}

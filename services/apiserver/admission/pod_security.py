@@ -1,7 +1,6 @@
 """Pod Security Admission (PSA): enforces the level that a namespace's labels set.
 
-A `Policy` has a namespace's levels for enforce, audit and warn. `enforcement` is imported only when
-needed, because most namespaces are privileged.
+`enforcement` is imported only when needed, because most namespaces are privileged.
 """
 
 import asyncio

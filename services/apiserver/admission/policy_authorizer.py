@@ -1,8 +1,8 @@
 """Answers the `authorizer` checks in the CEL expressions of admission policies.
 
 CEL is evaluated synchronously, but authorization may have to wait, as for a webhook. So a check
-without a cached decision raises `_PendingCheck`. The caller that evaluates the expression,
-`run_decision`, catches it, awaits its `fetch`, and evaluates the expression again.
+without a cached decision raises `_PendingCheck`, and `run_decision` evaluates the expression again
+once it has fetched the decision.
 """
 
 from dataclasses import replace

@@ -1,8 +1,5 @@
 """Evaluates the bound ValidatingAdmissionPolicies on requests.
 
-A `Case` is one evaluation to make: a policy (`case.hook`) with one of its bindings and parameters.
-A *fault* is an error of the policy or binding itself, which `failurePolicy: Ignore` skips.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """
 
@@ -32,11 +29,7 @@ AUDITED_FAILURES_MAX: Final = 50
 
 
 class PolicyEvaluator(Cases[ValidatingPolicy]):
-    """Validates requests against policies.
-
-    The base class finds the cases that match a request (`matching_cases`), and provides the
-    variables of their CEL expressions (`shared_variables` and `variables`).
-    """
+    """Validates requests against policies."""
 
     _compile_policy = ValidatingPolicy
 
@@ -57,7 +50,6 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                 shared_variables = await self.shared_variables(attributes, checks)
             variables = await self.variables(case, attributes, shared_variables)
             policy = case.hook.policy
-            # `run_decision` fetches any input that the evaluation lacks, and then repeats it.
             result = await run_decision(partial(policy.evaluate, variables))
             for denial in result.denials:
                 denied += self._apply_actions(case, denial, audited_failures)

@@ -1,11 +1,7 @@
 """Finds the policies, bindings and params that match a request, and their CEL variables.
 
 A policy is evaluated once for each *case*: one of its bindings, with one of that binding's param
-objects. A `Hook` is a compiled policy together with its bindings. An `Invocation` is a hook whose
-rules match a request, together with the API version of the resource that they match.
-
-`run_decision` calls a synchronous function. If that lacks an input, such as a converted custom
-resource, `run_decision` fetches the input and calls the function again.
+objects.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """
@@ -194,7 +190,6 @@ class Cases(Generic[P]):
         old = self.converter.convert(attributes.old, subresource, attributes.resource, resource)
         return {
             **shared_variables,
-            # Kubernetes shows some unset fields as null, which `with_nulls` imitates.
             "object": self.converter.with_nulls(new, subresource, resource),
             "oldObject": self.converter.with_nulls(old, subresource, resource, is_old=True),
             "params": case.param,

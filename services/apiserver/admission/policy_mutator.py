@@ -1,11 +1,6 @@
 """Applies the bound MutatingAdmissionPolicies to objects.
 
-A *case* is one evaluation: a policy (`case.hook.policy`) with one of its bindings and one param
-object. A *fault* is an error in a policy's configuration or evaluation, which denies the request
-unless its failurePolicy is Ignore.
-
-Mutating admission has up to two *rounds*. In the second, a policy with `reinvocationPolicy:
-IfNeeded` runs again if the object has changed since its first run.
+`writing/reinvocation.py` decides which policies run a second time.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """
@@ -31,9 +26,6 @@ from .webhook_calls import internal_error
 
 class PolicyMutator(Cases[MutatingPolicy]):
     """Applies mutating policies to objects.
-
-    The base class finds the `matching_cases` and builds their CEL `variables`. Its `converter`
-    converts objects between the request's API version and the version that a policy matches.
 
     `run_decision(function)` calls a synchronous function. If the function lacks an input, such as
     an authorizer's answer, that input is fetched and the function is called again.

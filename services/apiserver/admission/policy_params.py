@@ -59,7 +59,6 @@ class PolicyParamAccess:
         params = trees.dict_at(new, field)
         if policy_resource is not None:
             # The kind of the params is in the binding's policy, which may have just been written.
-            # Wait until the watch caches have all acknowledged writes, then read it from there.
             await self._caches.catch_up()
             key = paths.key(policy_resource, "", trees.text_at(new, "spec.policyName"))
             entry = self._caches.of(policy_resource).get(key)

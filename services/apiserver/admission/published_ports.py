@@ -47,7 +47,7 @@ class PublishedPorts:
             return
         resource = attributes.resource
         name = attributes.shown_name
-        user = attributes.user  # None if the API server itself is writing
+        user = attributes.user
         access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
         if user is not None and not (await self._authorizers.authorize(user, access)).allowed:
             reason = f'the annotation {changed[0]} needs the verb "{VERB}" on services'

@@ -26,7 +26,7 @@ class ReservedNames:
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match creates and updates of webhook configurations, policies and bindings.
 
-        `is_exempt` is true for exactly these resources, because webhooks do not apply to them.
+        These are exactly the resources that are exempt from webhooks.
         """
         return is_exempt(resource) and verb in ("create", "update") and not subresource
 

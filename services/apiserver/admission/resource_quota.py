@@ -58,9 +58,7 @@ class ResourceQuota:
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
         if attributes.new is None or not self._has_quotas(namespace):
             return
-        # Writes in one namespace charge its quotas one at a time. `attributes.charge` carries the
-        # quota updates into this request's transaction. It holds the lock until the transaction has
-        # ended, and then passes each quota's new state to `_record_write`.
+        # Writes in one namespace charge its quotas one at a time.
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         await attributes.charge.begin(lock, self._record_write)
         try:

@@ -1,8 +1,6 @@
 """Admission plugins that check who may act for a certificate signer.
 
-They cover publishing its ClusterTrustBundles, and answering its PodCertificateRequests. The API
-server calls a plugin's `validate` for each write that it `handles`. `Attributes` describes that
-write, with the `old` and `new` object as JSON.
+They cover publishing its ClusterTrustBundles, and answering its PodCertificateRequests.
 
 Source: Kubernetes plugin/pkg/admission/certificates/ctbattest,
 pkg/registry/certificates/podcertificaterequest.

@@ -1,8 +1,5 @@
 """PVC admission: DefaultStorageClass, StorageObjectInUseProtection, PersistentVolumeClaimResize.
 
-A plugin's `cache_key` returns what its result depends on besides the object itself, so that the
-result can be reused. None means that it cannot be reused.
-
 Source: Kubernetes plugin/pkg/admission/storage.
 """
 

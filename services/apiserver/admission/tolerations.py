@@ -1,10 +1,4 @@
-"""The admission plugins that add or restrict the tolerations of pods.
-
-`attributes.new` is the request's pod as JSON, which `admit` changes in place.
-
-A plugin's `cache_key` stands for all that its result depends on besides the pod: "" if there is
-nothing else, and None if the result must not be cached.
-"""
+"""The admission plugins that add or restrict the tolerations of pods."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -83,7 +77,7 @@ class ExtendedResourceToleration:
 class PodTolerationRestriction:
     """Applies a namespace's default tolerations and enforces its allowlist.
 
-    A violation raises `Unexplained`, an API error that has a message but no `reason`.
+    A violation raises Unexplained.
     """
 
     name = "PodTolerationRestriction"

@@ -50,7 +50,6 @@ def validating_plugins(caches: Caches, clock: Clock, settings: Settings) -> Iter
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)
     yield RoleEscalation(settings.authorizers, settings.rbac)
-    # `release.disables` tells whether the emulated Kubernetes release lacks a feature gate.
     if not settings.policies.resources.release.disables("ManifestBasedAdmissionControlConfig"):
         from .reserved_names import ReservedNames
 

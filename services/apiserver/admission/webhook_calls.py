@@ -1,8 +1,5 @@
 """Calls admission webhooks: matches selectors, sends the review and handles the response.
 
-An `Invocation` pairs a webhook (`hook`) whose rules match the request with the version of the
-resource that the webhook wants to receive.
-
 This module is imported only when the first webhook is configured.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook.
@@ -127,7 +124,7 @@ class WebhookCalls:
             code = failure.code
             text = f'failed calling webhook "{hook.name}": {failure}'
             self._report_outcome(hook, attributes, error=str(failure))
-            is_rejected = not hook.may_fail  # `may_fail` means failurePolicy: Ignore
+            is_rejected = not hook.may_fail
             if is_rejected:
                 metrics.count_rejection(metric_labels, "calling_webhook_error", code)
                 raise internal_error(text) from None
@@ -189,8 +186,6 @@ class WebhookCalls:
         self, obj: Json | None, attributes: Attributes, source: Resource, target: Resource
     ) -> Json | None:
         """Convert a request's object to another version, which may call a conversion webhook."""
-        # `convert` cannot await. If it needs a webhook's response, `run_decision` fetches that and
-        # calls it again.
         return await run_decision(
             partial(self.converter.convert, obj, attributes.subresource, source, target)
         )

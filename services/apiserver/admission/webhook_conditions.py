@@ -43,10 +43,8 @@ class Conditions:
             **checks.variables,  # `authorizer` and `authorizer.requestResource`
         }
         try:
-            # The evaluation cannot await. If it lacks an input, such as an authorizer's answer,
-            # `run_decision` fetches that input and evaluates again.
             return await run_decision(partial(self._are_met, values))
-        except Fault as error:  # an expression failed to compile or to evaluate
+        except Fault as error:
             raise attributes.forbidden(str(error)) from None
 
     def _are_met(self, values: Json) -> bool:

@@ -1,7 +1,6 @@
 """The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
-An `Invocation` is a webhook whose rules match a request, with the API version in which that webhook
-wants the object. The modules that parse and call webhooks are imported only once one is configured.
+The modules that parse and call webhooks are imported only once one is configured.
 """
 
 from collections.abc import Iterable, Sequence
@@ -129,7 +128,7 @@ class MutatingWebhooks(_Webhooks):
                 continue
             if not await self._calls.matches_request(invocation, attributes):
                 continue
-            with request_notes.waiting(monotonic):  # this time is not the API server's latency
+            with request_notes.waiting(monotonic):  # not the API server's latency
                 verdict = await self._calls.invoke(invocation, attributes, audit_index=hook.index)
             has_changed = False
             if verdict is not None:  # None if the call failed, with `failurePolicy: Ignore`

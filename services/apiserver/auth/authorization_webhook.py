@@ -117,7 +117,7 @@ def spec_of(user: Requester, access: Access) -> Json:
     """Build the spec of a SubjectAccessReview."""
     extra = {key: list(values) for key, values in user.extra}
     subject = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
-    if access.path:  # only a non-resource request has a path, such as /healthz
+    if access.path:
         return {**subject, "nonResourceAttributes": {"path": access.path, "verb": access.verb}}
     attributes: Json = {
         "namespace": access.namespace,

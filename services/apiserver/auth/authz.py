@@ -32,8 +32,7 @@ class Permissions:
 class Authorizer(Protocol):
     """One authorization mode, such as RBAC or Node.
 
-    An `Access` is what a request wants to do: a verb on a resource or on a path. A `Verdict` that
-    is neither `allowed` nor `denied` means no opinion.
+    A `Verdict` that is neither `allowed` nor `denied` means no opinion.
     """
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:

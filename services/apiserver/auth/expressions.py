@@ -19,8 +19,7 @@ from ..core.auth.jwt_settings import Expression
 COST_MAX: Final = 1_000_000
 """Cost limit per expression, as everywhere in Kubernetes."""
 
-# The fields of the CEL object types. `object_of` takes a type's name and a function that looks up a
-# field by name, which is the `get` of one of these dictionaries.
+# The fields of the CEL object types.
 _USER_FIELDS: Final = {
     "username": Field("username", STRING),
     "uid": Field("uid", STRING),

@@ -43,7 +43,6 @@ class FrontProxy:
         name = _first_value(headers, self._username_headers)
         if not name or certificate is None:
             return None
-        # `newest` reads the CA file again if it has changed.
         if (ca := self._bundle.newest()) != self._ca:
             self._verifier = ClientCertVerifier(ca, self._pair)
             self._ca = ca
@@ -58,7 +57,6 @@ class FrontProxy:
         for key, values in self._extra(headers):
             extra.setdefault(key, []).extend(values)
         extra_pairs = tuple((key, tuple(values)) for key, values in extra.items())
-        # The implied group is system:authenticated.
         return with_implied_group(User(name, tuple(groups), uid, extra_pairs))
 
     def _extra(self, headers: Headers) -> Iterator[tuple[str, list[str]]]:

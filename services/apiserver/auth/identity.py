@@ -56,7 +56,6 @@ def identity_of(
     """
     issuer = config.service_account_issuer
     signer = Signer(config.service_account_key)
-    # This labels legacy token Secrets with their last use.
     token_uses = TokenUses(resources, registry, clock)
     chain: list[TokenAuthenticator] = [
         StaticTokens(load_tokens(config.token_file), audiences=(issuer,)),

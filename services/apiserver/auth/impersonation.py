@@ -1,8 +1,6 @@
 """User impersonation, and the authorization that it requires.
 
-A user may be allowed to impersonate in several *modes*: the constrained ones, which limit whom it
-may impersonate for which requests, and the legacy mode with the verb `impersonate`. One suffices.
-A mode is identified by its `constraint`, a name that is empty for the legacy mode.
+`core/auth/impersonation.py` has the modes of impersonation, and what each requires.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """
@@ -75,7 +73,7 @@ async def as_service_account(
     header, name = pairs[0]
     if len(pairs) > 1 or header != "impersonate-user":
         return None
-    account = account_of(name)  # the namespace and name in system:serviceaccount:NAMESPACE:NAME
+    account = account_of(name)
     if account is None:
         return None
     access, account_user = _service_account_access(name, *account)

@@ -21,8 +21,6 @@ def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     if not url:
         raise ValueError(f"{file}: clusters: server: Required value")
     headers = {}
-    # `content` returns the bytes of the file that a key names, or of its inline form `KEY-data`. It
-    # returns b"" if the entry has neither.
     if token := trees.text_at(user, "token") or content(file, user, "tokenFile").decode().strip():
         headers["Authorization"] = f"Bearer {token}"
     elif trees.text_at(user, "username"):

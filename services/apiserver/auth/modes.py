@@ -67,7 +67,7 @@ def authorizers_of(
 ) -> Authorizers:
     """Build the authorizer chain. Raises ValueError for invalid settings.
 
-    A `Mode` describes one authorizer of the chain. `closing` closes the connections to webhooks.
+    `closing` closes the connections to webhooks.
     """
     built_in: Mapping[str, Authorizer] = {
         "Node": Nodes(caches, release),
@@ -127,7 +127,6 @@ def _modes_from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     for mode_type in mode_types:
         webhook = None
         if mode_type == WEBHOOK and file is not None:
-            # `durations.parse` returns nanoseconds.
             allowed_s = durations.parse(options.authorization_webhook_cache_authorized_ttl) / 1e9
             denied_s = durations.parse(options.authorization_webhook_cache_unauthorized_ttl) / 1e9
             webhook = Webhook(file=file, version=version, allowed_s=allowed_s, refused_s=denied_s)

@@ -2,9 +2,6 @@
 
 This module keeps a graph of what each node's pods refer to in step with the watch caches. The
 decisions are in `core/auth/node_authorizer.py`.
-
-A `Feed` queues the changes of one resource until they are taken. It `needs_resync` before its first
-use and after it has lost changes. Its next `take` then yields all objects, to build a new graph.
 """
 
 import asyncio

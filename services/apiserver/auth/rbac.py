@@ -37,9 +37,9 @@ class Rbac:
         Before denying, it waits for the caches to catch up with the store.
         """
         verdict = self.policy.authorize(user, access)
-        if verdict is not None:  # None means that no role grants the access
+        if verdict is not None:
             return verdict
-        if await refresh_caches(self._caches):  # true if the caches have advanced
+        if await refresh_caches(self._caches):
             verdict = self.policy.authorize(user, access)
             if verdict is not None:
                 return verdict

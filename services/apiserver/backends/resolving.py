@@ -1,7 +1,7 @@
 """Resolves and connects to backends in pods, behind Services and on nodes.
 
-To reach a pod, the API server opens a tunnel to the agent of the pod's node (our kubelet), which
-connects to the pod's IP. Only endpoints that are not pods are dialed directly.
+To reach a pod, the API server opens a tunnel to the agent of the pod's node, which connects to the
+pod's IP. Only endpoints that are not pods are dialed directly.
 """
 
 from collections.abc import AsyncGenerator, Iterable

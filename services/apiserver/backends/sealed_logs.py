@@ -55,8 +55,6 @@ class SealedLogs:
         with suppress(orjson.JSONDecodeError, ApiError, TimeoutError):
             tree = orjson.loads(patch)
             annotations = trees.annotations_of(tree)
-            # The patch sets an annotation with the workload's rollback state. In that state, `last`
-            # describes the latest rollback, with the pod and container that failed.
             state = auto_rollback.state_of(annotations)
             if state.last is not None and state.last.failure.container:
                 async with asyncio.timeout(TIMEOUT_S):

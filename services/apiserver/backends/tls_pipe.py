@@ -86,7 +86,6 @@ async def connect_tls(
             await pipe.handshake()
             return pipe, stack.pop_all()
 
-    # If the certificate is rejected, `connect` may call `attempt` again with a second context.
     pipe, stack = await tls.connect(attempt)
     async with stack:
         yield pipe

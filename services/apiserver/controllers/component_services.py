@@ -40,7 +40,6 @@ async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: 
         _, target_port = replicas[0]
         ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": target_port}]
         service = {"metadata": metadata, "spec": {"ports": ports}}
-        # The arguments are the API group, version, plural, namespace and object.
         await bootstrap.create("", "v1", "services", NAMESPACE, service)
         endpoints = {"metadata": metadata, "subsets": subsets(replicas, PORT_NAME)}
         await bootstrap.put("", "v1", "endpoints", NAMESPACE, endpoints)

@@ -4,9 +4,6 @@ It has two halves. A listener on the watch cache copies each CRD into the *catal
 custom resources are served. A work queue then writes the status of a CRD whose names are not
 *settled*, that is, not yet accepted and established, and empties a CRD that is being deleted.
 
-A `Definition` is one parsed revision of a CRD. Its `accepted` names are empty until the status has
-some. `stored_by(definition)` describes the CRD's custom resource in its storage version.
-
 It runs inside the API server, so that CRDs are served without a controller manager. Several API
 servers may run it concurrently, because they make the same decisions.
 """

@@ -1,7 +1,7 @@
 """Creates and reconciles the default RBAC roles and bindings at startup.
 
 Missing objects are written straight to the store, in batches, by the `Transactor`. Existing ones
-are changed through the `Registry`, as for a client's request. A *tree* is an object as JSON.
+are changed through the `Registry`, as for a client's request.
 
 Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """

@@ -82,8 +82,8 @@ class LeaseReconciler:
         self._is_withdrawn = True
         try:
             async with asyncio.timeout(WITHDRAW_S), self._lock:
-                # The supervisor, the process that started this server, has gone. So this stop is
-                # part of a restart, and the server stays listed for longer.
+                # The supervisor has gone. So this stop is part of a restart, and the server stays
+                # listed for longer.
                 if activation.is_orphaned():
                     await self._register(RESTART_TTL_S)
                     return

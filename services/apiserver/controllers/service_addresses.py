@@ -47,8 +47,7 @@ async def ensure_default_cidr(
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and mark it Ready.
 
-    Other API servers may do the same concurrently, so conflicts are ignored. After each write,
-    `catch_up` waits until the watch caches show the result.
+    Other API servers may do the same concurrently, so conflicts are ignored.
     """
     resource_type = resources.stored.by_plural(SERVICE_CIDRS.group, "v1", SERVICE_CIDRS.plural)
     assert resource_type is not None

@@ -123,7 +123,6 @@ class Repair:
 
     async def _create_claim(self, key: str, value: bytes, service: Entry) -> None:
         """Create a claim, unless it exists by now or its Service has changed."""
-        # A guard is a key's expected revision; 0 means that the key must not exist.
         claim = Transaction(guards={key: 0, service.key: service.revision}, puts={key: value})
         if isinstance(await self._etcd.commit(claim), Committed):
             log.warning("claimed", key=key, service=service.key)

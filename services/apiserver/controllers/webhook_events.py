@@ -19,11 +19,7 @@ _EVENTS: Final = ("", "v1", "events", NAMESPACE)
 
 
 class WebhookEvents:
-    """Writes the Events in the background and without admission, which may be what fails.
-
-    `Bootstrap` is the API server's access to its own objects. An `Outcome` is the result of one
-    call of a webhook; its `plural` and `name` identify the object that configures the webhook.
-    """
+    """Writes the Events in the background and without admission, which may be what fails."""
 
     def __init__(self, bootstrap: Bootstrap, clock: Clock) -> None:
         self._bootstrap = bootstrap

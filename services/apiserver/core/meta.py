@@ -1,7 +1,5 @@
 """ObjectMeta on writes: the fields that are filled in, preserved or rejected.
 
-The validators yield field errors (`Causes`). A `Strategy` holds the rules of one kind.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/{create,update}.go and
 staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go.
 """

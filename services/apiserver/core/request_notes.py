@@ -1,7 +1,6 @@
 """Collects a request's warnings, audit annotations and waiting times.
 
 The request handler calls `begin`; any code that runs for the request can then add to them.
-APF is API Priority and Fairness.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -11,7 +11,7 @@ an earlier one (see `Strategy.is_templated`).
 4. `prepare_for_create` or `prepare_for_update` clears the fields that clients may not set.
 5. The object is validated: by the common rules for metadata, `validate_metadata`, the schema and
    `validate`. A create ends with `validate_create`. An update ends with the common rules for
-   metadata changes and `validate_update`. Each hook yields field errors (`Causes`).
+   metadata changes and `validate_update`.
 6. The object is stored. For an update, `after_update` runs first, and a terminating object is
    removed instead if nothing holds it back any longer.
 
@@ -208,7 +208,7 @@ class Strategy:
         return iter(()) if is_status else self.validate_metadata(new)
 
     def validate(self, obj: Json) -> Causes:
-        """Validate an object, beyond its structure and metadata."""
+        """Validate a created or updated object, beyond its structure and metadata."""
         return iter(())
 
     def validate_create(self, obj: Json) -> Causes:

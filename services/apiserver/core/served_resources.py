@@ -1,8 +1,7 @@
 """The resources that this server serves: built-in ones and those of CRDs.
 
-A `Scheme` is the table of built-in resource types. The full one has more than is served, so it
-is trimmed to what the server implements, and to what exists in the Kubernetes release that the
-server emulates. A `Definition` is a parsed CRD.
+The full scheme has more than is served, so it is trimmed to what the server implements, and to what
+exists in the Kubernetes release that the server emulates.
 """
 
 import dataclasses
@@ -186,8 +185,8 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
 
 def _resources_of_release(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
     """Yield the resources that a release serves, each with only its served subresources."""
-    # A strategy has a resource's defaulting and validation. These resources, named "group/plural",
-    # need an older one, because the release lacks a feature of theirs.
+    # These resources, named "group/plural", need an older strategy, because the release lacks a
+    # feature of theirs.
     with_older_strategy = release.without("strategies")
     for resource_type in scheme.resources():
         group = resource_type.resource.group

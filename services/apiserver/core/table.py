@@ -27,8 +27,8 @@ def of(
 ) -> Json:
     """Return the Table of these objects.
 
-    `strategy` defines the columns of their kind. `include` is the request's includeObject.
-    `with_columns` is false for all but the first event of a watch.
+    `include` is the request's includeObject. `with_columns` is false for all but the first event of
+    a watch.
     """
     return {
         "kind": "Table",

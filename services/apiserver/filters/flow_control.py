@@ -1,8 +1,7 @@
 """Admits, queues or rejects each request under API Priority and Fairness (APF).
 
-A FlowSchema assigns a request to a priority level. A level has a number of *seats*, and a running
-request occupies one or more of them: its *width*. If they are not free, the request waits in the
-level's queues until a finishing request hands them over.
+`core/flow_control/levels.py` has the seats and queues. A queued request waits here until a
+finishing one hands its seats over.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/priority-and-fairness.go.
 """
@@ -120,7 +119,7 @@ class FlowControl:
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         seats_granted = loop.create_future()
-        distinguisher = flow.schema.flow(user, access)  # the user's name, the namespace or ""
+        distinguisher = flow.schema.flow(user, access)
         flow_id = f"{flow.schema.name}/{distinguisher}"
         if not level.enqueue(seats_granted, width, flow_id):
             raise self._record_rejection(

@@ -200,7 +200,6 @@ def identity_headers(user: User) -> Fields:
     return headers
 
 
-# The cache is limited by size. `hidden_bytes` adds OpenSSL's memory, which it cannot measure.
 @partial(memoized, hidden_bytes=lambda *_: TLS_CONTEXT_BYTES)
 def _peer_tls(
     ca_bundle: str, client_key_pair: tuple[bytes, bytes] | None, is_insecure: bool

@@ -7,10 +7,6 @@ and Fairness (APF). `_dispatch` then authorizes the request, and passes it to on
 - an extension API server, for an aggregated API group;
 - `Streams`, for logs, exec, attach, port-forward and proxy;
 - the method for its verb, which calls `Operations` and renders the result.
-
-An `Access` holds the attributes that authorizers judge. A `Target` is the resource and object that
-the request addresses. An `Answer` is a `Response`, a `Stream`, the `Events` of a watch, or an
-`Upgrade`, whose function takes over the connection. `PARTIAL` is the kind PartialObjectMetadata.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -280,7 +276,6 @@ class Handler:
     async def _get(self, target: Target, request: Request) -> Response:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         resource_version = request.query.text("resourceVersion")
-        # An entry is the stored object with its cached encodings, which saves encoding it again.
         if renderer.can_render_entries and target.subresource != "scale":
             return _with_no_cache(
                 renderer.render_entry(await self._operations.entry(target, resource_version))

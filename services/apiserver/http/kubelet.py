@@ -33,7 +33,6 @@ class KubeletProxying(Proxying):
         port = self._upstream.port
         async with AsyncExitStack() as stack:
             try:
-                # "Unchecked" means that any address is allowed, including loopback.
                 pipe = await stack.enter_async_context(connect_unchecked(host, port))
             except OSError as error:
                 raise Unavailable(f"error trying to reach service: {error}") from None

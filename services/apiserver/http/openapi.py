@@ -4,9 +4,6 @@ v2 is one document. v3 is an index, and one document for each group version, whi
 *root path*, such as `apis/apps/v1`. A document is built when its bytes are first read, which is
 slow and so happens in a thread. It is then cached until a CRD changes.
 
-A `Document` holds lazily computed bytes: `raw`, `compressed`, and their hash `digest`. An
-`_Encodings` is the pair of `Document`s, JSON and protobuf, for the same content.
-
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 """
 

@@ -1,8 +1,7 @@
 """The proxy subresource: forwards HTTP to a pod, a Service or a node.
 
 That destination is the "upstream". A pod is reached through its node agent, which connects to the
-pod's IP. An `Opening` is the client's request, with the means to respond or to upgrade the
-connection.
+pod's IP.
 """
 
 import asyncio

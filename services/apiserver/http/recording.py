@@ -161,7 +161,7 @@ class Recorder:
 
     def series_of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
-        if access.path:  # only a non-resource call has one
+        if access.path:
             return self._series_for(verb, _non_resource_labels(access.path), scope="", dry_run="")
         if access.name or verb == "POST":
             scope = "resource"

@@ -1,11 +1,6 @@
 """Renders objects, lists and watch events in the format that the client negotiated.
 
-A `Form` describes that format. It has a media type (JSON, YAML or protobuf), and its `convert` is
-TABLE, PARTIAL (for PartialObjectMetadata) or empty. Objects arrive as JSON bytes, and are parsed
-only if the form requires it. `served` is the resource in the API version that the client asked for.
-
-Objects come from the watch cache. An `Entry` is one cached object, a *segment* is a run of a list's
-entries, and a `Delivery` is a watch event whose encodings all watchers share.
+Objects arrive as JSON bytes, and are parsed only if the format requires it.
 """
 
 import asyncio

@@ -3,9 +3,7 @@
 It converts between the transport's types and those of `wire/messages.py`. It also does what every
 request needs: an audit ID, metrics, a Status for an error, and gzip.
 
-`http.Request` is the transport's request, and `Reply` is where its response is written. `Request`
-is the handler's. The handler's `Answer` is a complete `Response`, a `Stream` of chunks, the
-`Events` of a watch, or an `Upgrade` that takes over the connection.
+`http.Request` is the transport's request, and `Request` is the handler's.
 """
 
 import asyncio
@@ -93,7 +91,7 @@ class HttpServer:
         self._handler = handler
         self._recorder = recorder
         self._is_secure = tls is not None
-        self._fan_out = FanOut()  # the queue of all watches that have events to send
+        self._fan_out = FanOut()
         context = lenient_ssl_context(tls) if tls is not None else None
         self._listeners = {
             address: Front(

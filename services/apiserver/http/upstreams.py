@@ -1,8 +1,5 @@
 """Resolves the backend of the proxy subresource of a pod, a Service or a node.
 
-The `Target` is the object that the URL names. Its name has the form `[scheme:]name[:port]`, which
-is parsed into a `ProxyName`. The result is an `Upstream`: the address to connect to.
-
 Source: Kubernetes pkg/registry/core/{pod,service,node}: ResourceLocation.
 """
 

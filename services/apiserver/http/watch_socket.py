@@ -1,8 +1,5 @@
 """Watches over WebSocket, for browser dashboards: one message for each event.
 
-A handler returns an `Upgrade` in place of a response. The server then calls the upgrade's function
-with an `Opening`, the pending request, whose `websocket` method accepts the WebSocket.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/watch.go (HandleWS).
 """
 

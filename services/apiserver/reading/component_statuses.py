@@ -1,7 +1,7 @@
 """Computes the ComponentStatuses on demand.
 
 The scheduler and the controllers are healthy while they renew their leader election Leases. The
-members of the store (etcd) are probed.
+members of the store are probed.
 
 Source: Kubernetes pkg/registry/core/componentstatus.
 """

@@ -56,7 +56,7 @@ class Computed:
         if options.continue_ and options.message_bytes < inf:
             start = Token.decode(options.continue_).start
             entries = [entry for entry in entries if entry.key >= prefix + start]
-        # A list is returned in chunks, called segments. Unstored objects have no revision.
+        # Unstored objects have no revision.
         return Listed(segments=tuple(cut([*entries])), revision=0, prefix=prefix)
 
     async def _compute(self, resource: Resource, selection: Selection) -> Sequence[Entry]:

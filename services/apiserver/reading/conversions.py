@@ -1,12 +1,7 @@
 """Converts custom resources between versions through a CRD's conversion webhook.
 
-The code that needs a converted object is synchronous. It raises `Unconverted`, which names the
-object and the wanted version, and is run again once the webhook's response is cached. Objects in
-the watch cache are converted once per version, for all readers and watchers.
-
-An `Entry` is an object in the watch cache. `served` is the resource in the client's API version,
-and `served.form` is the key under which an entry caches that version. `Unconverted.converter` is
-the `Conversions` instance of this module.
+`core/custom/versions.py` asks for a conversion by raising `Unconverted`. Objects in the watch cache
+are converted once per version, for all readers and watchers.
 """
 
 import asyncio

@@ -1,11 +1,8 @@
 """Field selectors on custom resources that must first be converted by a webhook.
 
-The watch cache holds each object (an `Entry`) in its stored version, but a selector names fields of
-the requested version. `split_selection` therefore takes the field selector away from the cache, and
+The watch cache holds each object in its stored version, but a selector names fields of the
+requested version. `split_selection` therefore takes the field selector away from the cache, and
 `ConvertedFields` applies it afterwards.
-
-`served` is the resource in the requested version. A `Delivery` is a watch event; its `previous` is
-the object before a modification.
 """
 
 from dataclasses import replace
@@ -56,8 +53,8 @@ class ConvertedFields:
         raw = versions.json_of(previous, self._served)
         tree = orjson.loads(raw)
         tree["metadata"]["resourceVersion"] = str(revision)
-        entry = previous.at(revision)  # a copy with the event's resourceVersion
-        # `form` caches the converted JSON in the entry, which then needs no webhook call.
+        entry = previous.at(revision)
+        # With the converted JSON cached, the entry needs no webhook call.
         entry.form(self._served.form, lambda _: orjson.dumps(spelling.spelled(tree, raw)))
         return Delivery("DELETED", entry)
 

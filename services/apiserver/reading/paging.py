@@ -2,7 +2,7 @@
 
 The first page takes a cheap snapshot of the cache, and later pages are read from it. If it was
 evicted, or the client switches to another server, they are read from the store at the revision in
-the token. A snapshot is an `Ordered`: the objects (each an `Entry`) sorted by their storage keys.
+the token.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/continue.go.
 """

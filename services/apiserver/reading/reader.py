@@ -6,13 +6,7 @@
 - A list at an exact revision is read from the store.
 - A later page of a list is read from the first page's snapshot, or else from the store.
 
-`served` is a resource in the requested API version, and `stored` is the same in its storage
-version. An object is *unreadable* if its stored value cannot be decoded. The caches record such
-keys, and `unreadable.check` raises if a read would include one.
-
-An `Entry` is one stored object, and a `Segment` is a run of entries in key order. A `Selection` has
-the namespace and the selectors of a request. `ensure_converted` calls a custom resource's
-conversion webhook, if it has one.
+A read fails if it would include an unreadable object (see `core/watching/unreadable.py`).
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
 Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
@@ -277,7 +271,7 @@ class Reader:
         if resource_version:
             await self._caches.require_revision(parse_version(resource_version))
             return None
-        revision = await self._caches.barrier.revision()  # asks the store
+        revision = await self._caches.barrier.revision()
         return None if await self._caches.wait_for(revision, wait_s) else revision
 
     async def _list_from_cache(

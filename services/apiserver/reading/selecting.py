@@ -1,8 +1,4 @@
-"""Parses the label and field selectors of a request.
-
-`served` is the resource in the API version that the request names, which may differ from the
-version in storage. Its `Strategy` holds the rules of the kind, such as the selectable fields.
-"""
+"""Parses the label and field selectors of a request."""
 
 from dataclasses import replace
 

@@ -1,8 +1,6 @@
 """Opens watches: finds the start revision and the kind of watch that a resource needs.
 
-Watches are served from caches, which may lag behind the store. `caches.revision` is how far they
-have come, and `caches.barrier.revision()` fetches the store's current revision. A `Worker` is this
-process of the API server, which may have several.
+Watches are served from caches, which may lag behind the store.
 """
 
 import random

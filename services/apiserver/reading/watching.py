@@ -88,7 +88,6 @@ class Watch:
 
         With `sends_initial_events`, the current objects are first sent as ADDED events.
         """
-        # The cache holds the storage version, which may differ from the `served` one.
         stored = versions.stored_as(served)
         self.resource = served.resource
         self.options = options

@@ -2,12 +2,6 @@
 
 The other components use it, and the typed services forward their calls to it. Every method passes
 its call through the `Gate`, which authenticates and authorizes it, and then calls `Operations`.
-
-- A request's `ref` names a resource, and perhaps a namespace, an object and a subresource.
-- A `Target` is a resolved ref; `target.served` is the resource's type in the requested version.
-- A `Call` has the user, and records the request and response for metrics and the audit log.
-- A `Payload` is the encoding of objects that the client has chosen, such as JSON or protobuf.
-- The *typed services* have one gRPC service for each resource, such as `kube.apps.v1.Deployments`.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable

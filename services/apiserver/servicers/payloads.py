@@ -18,11 +18,7 @@ from ..wire.encoding import json_encoding, protobuf_encoding
 
 
 class Payload(Protocol):
-    """One object encoding.
-
-    An `Entry` is an object in the watch cache. `served` is its resource in the API version that the
-    client asked for.
-    """
+    """One object encoding."""
 
     media_type: str
 

@@ -3,8 +3,7 @@
 Each turns its request into the query of the equivalent REST request, so that both share their
 validation, admission and auditing. It then relays the stream to the pod's node agent.
 
-A *console* is an exec or attach session. `Idle` is a session's idle timeout: `touch` restarts it,
-and the block of `limited` is ended when it expires.
+A *console* is an exec or attach session.
 """
 
 import codecs
@@ -69,11 +68,7 @@ class PodStreams:
     async def _admit_stream(
         self, request: Any, verb: str, query: Query, context: Context
     ) -> AsyncIterator[tuple[Call, Json, Collection[str]]]:
-        """Authorize and admit a stream; yield its `Call`, its pod and its user's groups.
-
-        The Call records the response for auditing. Its `start_stream` sends the response headers,
-        and frees the request's seats in API Priority and Fairness.
-        """
+        """Authorize and admit a stream; yield its `Call`, its pod and its user's groups."""
         if not (request.namespace and request.name):
             raise BadRequest("namespace and name are required")
         ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)

@@ -215,7 +215,7 @@ class BuiltInCalls(CustomCalls):
     """One method of a built-in resource's service; objects are protobuf messages.
 
     Clients exchange bare messages, whereas the Objects service uses Kubernetes' envelope, which
-    adds the apiVersion and kind. `wire.wrap` adds that envelope and `wire.message_of` strips it.
+    adds the apiVersion and kind.
     """
 
     payload = pb.PAYLOAD_PROTOBUF

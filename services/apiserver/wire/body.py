@@ -1,7 +1,7 @@
 """The body of a list response, which is joined from parts that are encoded already.
 
-The head is what precedes the items, and the tail what follows them. A segment is a run of objects
-in the watch cache. Responses share the segments, which cache their encoded and compressed bytes.
+The head is what precedes the items, and the tail what follows them. Responses share the watch
+cache's segments, which cache their encoded and compressed bytes.
 """
 
 import asyncio

@@ -237,8 +237,8 @@ def normalised(
     """
     metadata = tree.get("metadata")
     if isinstance(metadata, dict) and metadata.get("managedFields") == [] and not type_.handling:
-        # A client resets managedFields with `[]` or `[{}]`. Normalising a built-in kind (one
-        # without `handling`) would drop the empty list, so use the other form.
+        # A client resets managedFields with `[]` or `[{}]`. Normalising a built-in kind would drop
+        # the empty list, so use the other form.
         metadata["managedFields"] = [{}]
     problems = normalise(type_, tree, unchanged)
     if not problems and not repeated:

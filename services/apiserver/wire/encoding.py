@@ -1,13 +1,6 @@
 """Encodes stored objects for responses, as JSON or protobuf.
 
-An `Entry` is an object in the watch cache, and `entry.raw` is its stored JSON.
-`entry.form(name, convert)` returns `convert(entry.raw)` and caches the result under that name, so
-that all responses share it. `served` is the resource in the API version that the client asked for.
-`versions.written` converts stored JSON to that version, and `versions.json_of` does so for an
-entry, with caching.
-
-Each class here implements the protocol `Encoding`. Its `separator` goes between the items of a
-list.
+Each class here implements the protocol `Encoding`.
 """
 
 from functools import cache

@@ -1,8 +1,4 @@
-"""Builds what REST and gRPC share: authentication, authorization, admission and the verbs.
-
-Everything is built from a `Foundation`, which has the server's settings, clients and caches. Its
-`served` lists the served resources, and its `closing` is the exit stack that runs at shutdown.
-"""
+"""Builds what REST and gRPC share: authentication, authorization, admission and the verbs."""
 
 from ipaddress import ip_network
 
@@ -115,8 +111,8 @@ def _enabled_plugin_names(config: Config) -> frozenset[str]:
 def _build_admission_chain(base: Foundation, settings: Settings) -> Chain:
     validators = validating_plugins(base.caches, base.clock, settings)
     chain = Chain(mutating_plugins(base.caches, settings), validators, settings.enabled)
-    # The chain caches which plugins handle which writes. `forget` clears that cache whenever the
-    # webhook configurations, the admission policies, the CRDs or the static manifests change.
+    # The chain caches which plugins handle which writes. That changes with the webhook
+    # configurations, the admission policies, the CRDs and the static manifests.
     for resource in (MUTATING, VALIDATING, *POLICIES):
         base.caches.of(resource).listen(chain.forget)
     base.served.custom.listeners.append(lambda before, after: chain.forget())

@@ -1,8 +1,6 @@
 """Creates the system objects, and starts the API server's controllers and periodic tasks.
 
-Each function is one step of the server's startup. `base` holds the parts that they share, such as
-the settings, the store's client, the caches and the task group. `base.served` is the set of served
-resources. A `Registry` writes objects; `base.system_registry` does so without admission.
+Each function is one step of the server's startup.
 """
 
 from collections.abc import Awaitable, Callable
@@ -52,7 +50,7 @@ def build_bootstrap(base: Foundation) -> Bootstrap:
         service_cidr=config.service_cidrs[0],
         advertise_address=config.advertise_address if is_only_endpoint else "",
         advertise_port=config.advertise_port,
-        has_default_class=config.addons,  # whether to create a default StorageClass
+        has_default_class=config.addons,
     )
 
 
@@ -87,7 +85,7 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
         base.ids,
         shares_store=config.endpoint_reconciler_type == "lease",
     )
-    service_allocator = base.transactor.allocation  # assigns ClusterIPs and NodePorts
+    service_allocator = base.transactor.allocation
     repair = Repair(base.etcd, caches, service_allocator, bootstrap, base.clock)
 
     async def create_objects_and_controllers() -> None:
@@ -102,7 +100,6 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
         _start_supervised(base, "essentials", SystemObjects(served, caches, bootstrap).run)
 
     if config.compacts:
-        # If the store is full, this compacts it and tries again.
         await retry_after_compaction(
             base.etcd, base.reader.expire_snapshots, create_objects_and_controllers
         )

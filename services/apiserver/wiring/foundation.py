@@ -77,8 +77,7 @@ async def connect(
 ) -> Foundation:
     """Wait for the store, and load its objects. Raises ValueError for an unusable key or file.
 
-    Several API server processes, the *workers*, may share a port. `join_workers` connects
-    this process to the others.
+    `join_workers` connects this worker to the others.
     """
     with checking("--service-account-key", str(config.service_account_key)):
         Signer(config.service_account_key).check()
@@ -89,7 +88,6 @@ async def connect(
     rng = random.Random()
     served = _served_resources(config)
 
-    # The layout maps resources to etcd keys; `layout.owner` finds the resource of a key.
     layout = paths.Layout(served.stored)
     encryption = optional.start_encryption(config, layout, clock, ids, tasks)
     grpc_implementation = pair_for(is_third_party=config.external_etcd)

@@ -58,7 +58,6 @@ def build_servers(
     They do not listen yet.
     """
     config = base.config
-    # `Streams` serves the streaming subresources, such as exec.
     streams = Streams(operations, base.nodes, base.rng, base.tls)
     auditor = optional.start_auditor(config, base.clock, base.tasks, base.closing)
     recorder = Recorder(base.served, base.clock.monotonic_s)
@@ -71,7 +70,6 @@ def build_servers(
         clock=base.clock,
         tasks=base.tasks,
     )
-    # The gate runs the request filters for gRPC calls; `Handler` below gets the same ones for REST.
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, base.ids, recorder)
     rpc = _build_rpc_server(base, operations, gate, streams)
     metrics = ApiServerMetrics(
@@ -85,7 +83,7 @@ def build_servers(
         callers=identity.callers,
         definitions=crd_controller,
     )
-    # The API server may run as several workers. Tell this one how to render its metrics.
+    # Each worker renders its own metrics.
     base.worker.own_metrics = Metrics(metrics.collect).text
     documents = _build_documents(base)
     handler = Handler(

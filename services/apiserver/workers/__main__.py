@@ -1,7 +1,5 @@
 """The program of the API server's workers 2 to N, which the first worker starts (`pool.py`).
 
-With --workers, several processes serve the same addresses. This one gets its connections from the
-first worker, through one "inbox" socket per address, and coordinates with it over `control`.
 Its arguments are the worker's number and the first worker's code version. It reads its settings and
 the numbers of its inherited sockets from standard input.
 """

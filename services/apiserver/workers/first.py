@@ -1,7 +1,6 @@
 """Starts the API server's first process.
 
-With `--workers`, several processes serve requests, and the first one starts the others. A `Worker`
-object coordinates a process with the rest; the base class is for a process that runs alone.
+With `--workers`, it starts the others (`pool.py`).
 """
 
 import asyncio

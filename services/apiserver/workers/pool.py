@@ -1,4 +1,4 @@
-"""Runs the API server as several processes, called workers, and distributes connections to them.
+"""The first worker's pool of other workers, and the distribution of connections to them.
 
 The first worker starts and supervises the others, accepts all connections, and also serves its own
 share. It has three things in common with each of the other workers:

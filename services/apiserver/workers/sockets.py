@@ -1,11 +1,9 @@
-"""The sockets between the processes ("workers") of an API server that runs as several.
+"""The control and inbox sockets between the workers (see `pool`).
 
-The first worker accepts all connections of clients, and passes some to the others as file
-descriptors, which arrive in an `Inbox`. Each worker counts its ended connections in an eventfd, so
-that the first one knows how many are still open.
+Connections are passed as file descriptors, which arrive in an `Inbox`.
 
-A *control* socket carries two kinds of messages: a worker's state, and questions. Each question
-comes with a new socket for its answer, so that concurrent answers need no IDs.
+A control socket carries two kinds of messages: a worker's state, and questions. Each question comes
+with a new socket for its answer, so that concurrent answers need no IDs.
 """
 
 import asyncio

@@ -107,7 +107,7 @@ class Validating(Plugin, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Stages:
-    """The plugins that handle one kind of write."""
+    """The plugins that handle one kind of write; false if there are none."""
 
     mutating: Sequence[Mutating]
     validating: Sequence[Validating]

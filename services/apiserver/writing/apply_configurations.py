@@ -32,8 +32,7 @@ from .patches import unchanged_members
 def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
     """Parse and validate an apply configuration; return its JSON tree and any warnings.
 
-    Raises BadRequest. A violation of the schema raises Unexplained, an API error without a
-    `reason`.
+    Raises BadRequest. A violation of the schema raises Unexplained.
     """
     is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
     if is_protobuf:

@@ -1,9 +1,6 @@
 """The Eviction API: deletes a pod if its PodDisruptionBudget (PDB) allows it.
 
-A delete is "pinned" if it has a resourceVersion precondition, which `pins_version` tests for.
-
-An eviction may need several writes. The error for a store without quorum tells clients that nothing
-was changed, so the later writes run in `partly_done`, which rewords that error.
+A delete is "pinned" if it has a resourceVersion precondition.
 
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """

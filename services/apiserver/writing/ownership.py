@@ -3,10 +3,6 @@
 `pybernetes.schema.managed` has the algorithms. This module adds the API server's rules: which
 fields nobody owns, what a client may do to managedFields, and the errors.
 
-`entries.read` parses a managedFields list into "managers": each manager with the fields that it
-owns. `entries.write` converts them back. `served` is the resource that is being written, and
-`served.type` is its schema.
-
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields and
 staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 """
@@ -50,9 +46,8 @@ class Ownership:
 
     def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
-        # The server can emulate an older Kubernetes release, which tracks slightly different
-        # fields. `release.without(KEY)` lists the differences. Each is an endpoint and a field's
-        # path, such as "servicecidrs/status spec".
+        # An older Kubernetes release tracks slightly different fields. Each difference is an
+        # endpoint and a field's path, such as "servicecidrs/status spec".
         self._owned_only_in_release = frozenset(release.without("owned"))
         self._unowned_only_in_release = [entry.split() for entry in release.without("unowned")]
 
@@ -121,9 +116,8 @@ class Ownership:
     ) -> tuple[Json, list[Json]]:
         """Return the result of a server-side apply, and its managedFields.
 
-        `live` is the stored object, and `config` is what the client applies. Raises Conflict,
-        which lists the fields of other managers. If a list cannot be merged, raises Unexplained,
-        an API error without a `reason`.
+        `live` is the stored object, and `config` is what the client applies. Raises Conflict, which
+        lists the fields of other managers. If a list cannot be merged, raises Unexplained.
         """
         writer = Manager(manager_name, APPLY, served.resource.api_version, subresource)
         ignored = self._ignored_fields(served, subresource)
@@ -172,7 +166,7 @@ class Ownership:
         paths = strategies.of(served).unowned(subresource)
         emulates_older_release = bool(self._owned_only_in_release)
         if emulates_older_release:
-            is_built_in = served.type.handling is None  # only custom resources have `handling`
+            is_built_in = served.type.handling is None
             plural = served.resource.plural if is_built_in else "customresources"
             endpoint = f"{plural}/{subresource}".rstrip("/")
             paths = [

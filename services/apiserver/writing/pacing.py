@@ -42,8 +42,7 @@ class Pacing:
         loop = asyncio.get_running_loop()
         await self._starts.acquire()
         try:
-            # This is the revision that a lagging cache must reach. It is None if the cache keeps
-            # up, and also if it has stalled, so that writes do not wait forever.
+            # A cache that has stalled is not awaited, so that writes do not wait forever.
             while revision := self._caches.lag.awaited_revision(now_s=loop.time()):
                 await self._caches.wait_for(revision, STALL_CHECK_S)
         finally:

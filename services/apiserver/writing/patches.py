@@ -96,8 +96,7 @@ class Patch:
     ) -> Decoded:
         """Return a patched copy of `old`, normalised to its stored form, with any warnings.
 
-        `strategy` has the rules that are specific to the resource, and `manager` is the request's
-        field manager. Raises BadRequest or Invalid.
+        `manager` is the request's field manager.
         """
         is_strategic = self._patch_type is PatchType.STRATEGIC
         merged = self._merge_into(old)

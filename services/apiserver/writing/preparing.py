@@ -1,10 +1,7 @@
 """Prepares an object for storage: defaulting, validation and managedFields.
 
 Nothing here awaits or writes, so the registry can repeat it after a conflict. The steps follow the
-order in `core/resource.py`. Each resource's own rules are in its *strategy*, and *emulation* adapts
-fields and errors to the Kubernetes release that the server emulates.
-
-`served` is the resource with its schema, which is `served.type`.
+order in `core/resource.py`.
 
 `Emulation.drop` removes the fields of later releases, both before and after the strategy runs. An
 update skips the first drop if a change to such fields must still raise the object's generation
@@ -289,7 +286,7 @@ class Preparer:
 
 def _fill_empty_status(served: ResourceType, new: Json) -> None:
     """Fill an empty status with the zero values that clients expect in every status."""
-    is_built_in = served.type.handling is None  # only custom resources have a `handling`
+    is_built_in = served.type.handling is None
     if is_built_in and new.get("status") == {}:
         status = served.type.fields["status"].type
         assert status is not None

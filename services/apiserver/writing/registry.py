@@ -5,13 +5,7 @@ admission, and is then committed (`Transactor`). `core/resource.py` lists the st
 run in the client's API version; the result is stored in the resource's storage version.
 
 A create passes through the steps in a straight line. The other writes depend on the stored object,
-so they give the transactor a `decide` function, which it calls again after each conflict. That
-returns `Store(obj)` to write, or `Leave()` to change nothing. `run_decision` calls a synchronous
-function; if that needs a conversion webhook, it awaits the webhook and calls the function again.
-
-`served` is the resource in the client's API version. `stages` are the admission plugins for one
-kind of write, and `attributes` describe the request to them. A `Review` runs them for an update or
-a delete. A `charge` holds the ResourceQuota updates that are committed together with the object.
+so their steps are repeated after each conflict.
 """
 
 from collections.abc import Callable
@@ -100,7 +94,7 @@ class Registry:
             await stages.admit(attributes)
             await stages.validate(attributes)
         finally:
-            attributes.charge.end()  # releases the lock of the namespace's quotas
+            attributes.charge.end()
 
     async def create(
         self,
@@ -370,8 +364,7 @@ class Registry:
         if is_only_marked and deletion.is_removable(orjson.loads(outcome.raw), strategy):
             is_removed = True
             if not dry_run:
-                # The node agent may remove the pod first. `partly_done` rewords a no-quorum
-                # error, which would otherwise claim that nothing was changed.
+                # The node agent may remove the pod first.
                 with partly_done(), suppress(NotFound):
                     outcome = await write_object(removal_decision(resource, outcome.raw))
         if is_removed and not deletion.returns_deleted_object(resource):

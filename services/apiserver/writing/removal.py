@@ -1,8 +1,6 @@
 """Deletes one object: normal deletion, and unsafe deletion of an unreadable object.
 
-A normal deletion is a `Decide` function, whose decision the module `transact` commits to the store.
-It gets the stored object, and returns `Remove`, `Store` (here: with a deletionTimestamp) or `Leave`
-(change nothing). An object is unreadable if it cannot be decrypted, decoded or converted.
+An object is unreadable here if it cannot be decrypted, decoded or converted.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go and
 corrupt_obj_deleter.go.
@@ -127,8 +125,7 @@ class UnsafeDeletions:
     async def _is_readable(self, served: ResourceType, record: KeyValue) -> bool:
         try:
             entry = self._caches.entry_of(record, versions.stored_as(served))
-            # Convert it only to see whether that fails. `run_decision` calls a conversion webhook
-            # if one is needed.
+            # Convert it only to see whether that fails.
             await run_decision(partial(versions.json_of, entry, served))
         # Unexplained means that the conversion webhook failed
         except (StorageReadError, Unexplained):

@@ -1,17 +1,13 @@
 """Runs admission for an update or a delete, including an update that creates the object.
 
-A write's "decision" is a synchronous function that computes the object to store from the one that
-is stored. Admission plugins may await, so they cannot run inside it. They run before and after it,
-and `Review` carries the objects between the steps:
+Admission plugins may await, so they cannot run inside a decision. They run before and after it, and
+`Review` carries the objects between the steps:
 
 1. `mutation` runs the mutating plugins on the object that the client requests.
 2. The decision gets the mutated object from `take_desired`, and passes the final one to `record`.
 3. `validation` runs the validating plugins on what was recorded.
 
 All three run again whenever the stored object turns out to have changed.
-
-`Attributes` describes the request to the plugins. `Stages` holds the mutating and the validating
-plugins that apply to it, and is false if there are none.
 """
 
 import dataclasses
@@ -82,7 +78,7 @@ class Review:
         return mutate
 
     def take_desired(self, old: Json | None, requested_object: RequestedObject) -> Json:
-        """Return the desired object, after mutating admission."""
+        """Return the result of mutating admission if that has run, else call `requested_object`."""
         mutated_object = self._mutated_object
         self._mutated_object = None
         return requested_object(old) if mutated_object is None else mutated_object

@@ -86,8 +86,6 @@ class TemplateCache:
         resource = served.resource
         now_text = timestamps.format(self._clock.now())
         encoded = template.instantiate(name, self._ids.uid(), now_text)
-        # `Store` is the decision to store an object. Given the encoded value, it needs only
-        # the metadata in `tree`.
         store = Store(tree={"metadata": {"name": name}}, value=encoded)
         try:
             outcome = await self._transactor.write(

@@ -1,19 +1,17 @@
 """Commits one write of one object, on the condition that the object has not changed meanwhile.
 
-The caller supplies a *decision*: a function from the stored object to `Store`, `Remove` or `Leave`.
-It is first made on the cached object, which is nearly always current, so a write costs one
-transaction. If the cache was stale, the transaction fails and returns the current value, and the
-decision is made again.
+The caller's decision is first made on the cached object, which is nearly always current, so a write
+costs one transaction. If the cache was stale, the transaction fails and returns the current value,
+and the decision is made again.
 
 An error or a `Leave` sends no transaction that could reveal a stale cache. So the object is read
 from the store before either is reported. Kubernetes: `GuaranteedUpdate`.
 
-A transaction's *guards* are the revisions that its keys must still have; 0 means that a key must
-not exist. The same transaction claims a Service's IPs and node ports, and updates the usage of
-ResourceQuotas (the *charge*).
+The same transaction claims a Service's IPs and node ports, and updates the usage of ResourceQuotas
+(the *charge*).
 
-A *tree* is an object as parsed JSON. Its *value* is the bytes in the store, which lack the
-resourceVersion, and `raw` is the bytes for clients, which include it.
+An object's *value* is its bytes in the store, which lack the resourceVersion. Its `raw` bytes, for
+clients, include it.
 """
 
 import asyncio

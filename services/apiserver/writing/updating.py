@@ -1,8 +1,7 @@
 """Decides what one update, patch or apply stores.
 
 The three differ only in their `Change`: how they get from the stored object to the requested one.
-The `Transactor`, which writes to the store, calls `Update.decide`, and calls it again whenever the
-stored object has changed. `served` is the resource in the API version that the client uses.
+The `Transactor` calls `Update.decide`, and calls it again whenever the stored object has changed.
 For the scale subresource, the client and the admission plugins see a Scale, which is written back
 into its workload before validation.
 
@@ -121,8 +120,6 @@ class Update:
         if old_version in self._awaiting_conversion:  # an earlier call needed a conversion webhook
             return self._store(self._awaiting_conversion[old_version], stored_old)
         current = None if stored_old is None else versions.from_storage(stored_old, served)
-        # This takes the result of mutating admission if that has run, and otherwise calls
-        # `requested_object`.
         desired = self._review.take_desired(current, self.requested_object)
         self._spell_opaque_values(desired, current)  # mutating admission may have copied them
         decision = self._decide_in_served_version(current, desired)

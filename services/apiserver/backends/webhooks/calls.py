@@ -1,8 +1,6 @@
 """Calls webhooks, behind a cluster Service or at a URL.
 
-A `location` is a webhook's parsed clientConfig: a URL, or a Service and port. It resolves to an
-`Upstream`, the host and port to connect to. A Service's pods may be reached through their node's
-agent (`Nodes`). An `Identity` holds the credentials that the API server presents to the webhook.
+A Service's pods may be reached through their node's agent.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/{webhook,proxy}.
 """
@@ -157,7 +155,7 @@ class Calls:
         service = self._cache_of(SERVICES).get(key)
         if service is None:
             raise Unavailable(f'service "{location.service}" not found')
-        return service.tree()  # the cache entry as JSON
+        return service.tree()
 
     def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""

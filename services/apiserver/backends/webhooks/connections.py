@@ -1,8 +1,6 @@
 """A pool of keep-alive connections to webhooks.
 
-An `Upstream` is a webhook's address. If it names a node, the connection is tunneled through that
-node's agent, which `Nodes` reaches. A `Pipe` is a byte stream, and an `Exchange` is one HTTP/1.1
-request and response on it.
+If a webhook's address names a node, the connection is tunneled through that node's agent.
 """
 
 from collections import OrderedDict
@@ -189,7 +187,6 @@ async def connect_external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
     port = upstream.port
     proxy = proxy_for(upstream.scheme, host, port)
     if proxy is None:
-        # "Unchecked" means that any address is allowed, including loopback.
         async with connect_unchecked(host, port) as pipe:
             yield pipe
         return

@@ -179,7 +179,6 @@ class ExtensionServers:
         failure = conditions.check_service(reference, *self._service_and_slices(apiservice))
         if failure is None:
             return not trees.list_at(apiservice, "status.conditions")
-        # `with_condition` returns None if the APIService already has this condition.
         return conditions.with_condition(apiservice, failure, self._clock.now()) is not None
 
     def _check_inputs(self, apiservice: Json) -> CheckInputs:

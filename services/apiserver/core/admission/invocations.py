@@ -1,7 +1,4 @@
-"""Finds the admission webhooks or policies whose rules match a request, and caches the result.
-
-A "hook" is either of the two. A "static" one comes from a manifest file instead of the API.
-"""
+"""Finds the admission webhooks or policies whose rules match a request, and caches the result."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Generic, Protocol, TypeVar

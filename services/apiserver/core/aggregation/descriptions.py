@@ -24,9 +24,8 @@ CURRENT = "Current"
 STALE = "Stale"
 _EMPTY_GVK: Final[Json] = {"group": "", "version": "", "kind": ""}
 
-# The fields that we read from an extension API server's documents, as `unmarshal` takes them: `[T]`
-# is a list, `{str: T}` a map, and `{"name": T}` an object with that field. `unmarshal` checks the
-# types and drops all other fields. The public ones are for the code that fetches the documents.
+# The fields that we read from an extension API server's documents, for `unmarshal`. The public ones
+# are for the code that fetches the documents.
 _GVK: Final = {"group": str, "version": str, "kind": str}
 _VERBS_AND_ALIASES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
 _RESOURCE: Final = {

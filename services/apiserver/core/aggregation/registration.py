@@ -87,8 +87,7 @@ def changes(
         for name, apiservice in existing.items()
         if name not in desired and trees.labels_of(apiservice).get(MANAGED) == ALWAYS
     ]
-    # An APIService without `spec.service` is local. `with_condition` returns None if the
-    # APIService already has the condition.
+    # An APIService without `spec.service` is local.
     status_updates = [
         with_condition(apiservice, LOCALLY_AVAILABLE, now)
         for name, apiservice in existing.items()

@@ -61,9 +61,8 @@ class Event:
     ) -> None:
         """Start the event of a request that was received at `now`.
 
-        `detail` is what the audit policy wants logged for this request. `access` has the verb and
-        the resource, as for authorization. `version` is the resource's API version. `user` is None
-        if authentication failed.
+        `detail` is what the audit policy wants logged for this request. `version` is the resource's
+        API version. `user` is None if authentication failed.
         """
         self.detail = detail
         self.level = detail.level
@@ -88,7 +87,6 @@ class Event:
             "sourceIPs": list(request.sources),
             **({"userAgent": agent} if agent else {}),
         }
-        # Only a non-resource request, such as /healthz, has a `path`.
         self._object_ref = {} if access.path else _object_ref_of(access, version)
         self._impersonation_fields: Json = {}
         self._response_status: Json = {}

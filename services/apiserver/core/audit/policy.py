@@ -1,8 +1,5 @@
 """The audit policy: the first matching rule sets a request's audit level.
 
-A request is described by its user and an `Access`: a verb on a resource or, if `access.path` is
-set, on a non-resource URL such as /healthz.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/{audit/policy,apis/audit/validation}.
 """
 

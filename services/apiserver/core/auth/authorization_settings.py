@@ -1,8 +1,6 @@
 """Parses an AuthorizationConfiguration: the authorizers, in order.
 
-The parsers below append their errors to `causes` and carry on, so that all are reported at once. A
-`path` is a field's place in the file, such as `authorizers[0].name`. `trees.indexed` yields each
-item of a list with its path.
+The parsers below append their errors to `causes` and carry on, so that all are reported at once.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/validation.
 """

@@ -1,8 +1,4 @@
-"""The default ClusterRoles, except those of the controllers. `default_roles.py` parses them.
-
-A role's name is followed by its rules: `VERBS GROUPS RESOURCES [NAMES]`, or `VERBS URLS`. `read`
-stands for get, list and watch, and `write` for all mutating verbs. After a name, `> x` labels the
-role `aggregate-to-x`, and `< x` makes it aggregate the roles with that label.
+"""The default ClusterRoles, except those of the controllers. `default_roles.py` has the notation.
 
 Differs: the roles include metrics and VPAs, which are built in here and add-ons upstream; the
 controller manager impersonates its controllers' ServiceAccounts.

@@ -1,8 +1,4 @@
-"""The controllers' ClusterRoles and the namespaced Roles. `default_roles.py` parses them.
-
-A role's name is followed by its rules: `VERBS GROUPS RESOURCES [NAMES]`. `read` stands for get,
-list and watch, and `core` for the empty API group. A line that ends in a comma continues on the
-next. A Role is named `NAMESPACE/NAME`.
+"""The controllers' ClusterRoles and the namespaced Roles. `default_roles.py` has the notation.
 
 Differs: Kubernetes has no roles for the vertical autoscaler and the local snapshot controller.
 Also, the node controller here may read Leases, and the certificate controller may approve

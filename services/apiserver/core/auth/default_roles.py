@@ -3,8 +3,8 @@
 A role is written as a line with its name, then one line per rule: verbs, API groups (`core` is the
 empty group), resources and optional resourceNames; or verbs and URLs. `read` stands for get, list
 and watch; `write` for all mutating verbs. A more deeply indented line continues the previous one.
-After a role's name, `> x` aggregates the role into role x, and `< x` makes it the role that
-collects such rules. For example:
+After a role's name, `> x` labels the role `aggregate-to-x`, and `< x` makes it aggregate the roles
+with that label. For example:
 
     pod-reader > view
       read core pods,pods/log

@@ -1,7 +1,5 @@
 """RBAC escalation check: finds the requested permissions that a user does not hold.
 
-A `Grant` is a parsed RBAC rule, for resources or for non-resource URLs. ALL is the wildcard `*`.
-
 Source: Kubernetes staging/src/k8s.io/component-helpers/auth/rbac/validation/policy_comparator.go,
 pkg/registry/rbac/validation.
 """

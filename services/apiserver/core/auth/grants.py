@@ -81,6 +81,7 @@ class PathGrant:
 
 
 Grant = ResourceGrant | PathGrant
+"""A parsed rule of a role."""
 
 
 def covers(grants: Iterable[Grant], access: Access) -> bool:

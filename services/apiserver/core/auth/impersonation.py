@@ -4,8 +4,6 @@ A request is allowed if it meets all requirements of one mode. The constrained m
 permission for the identity, and one for the request, such as `impersonate-on:user-info:list`. The
 legacy mode needs only the verb `impersonate`, which applies to all requests.
 
-An `Access` is one question for the authorizer: a verb on a resource. `ALL` is the wildcard `*`.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation/mode.go.
 """
 
@@ -76,7 +74,7 @@ def modes(
     `requester` is the authenticated user, who wants to perform `access` as the user `requested`.
     """
     node = node_of(requested.name)
-    account = account_of(requested.name)  # a service account's namespace and name, or None
+    account = account_of(requested.name)
     if requested.is_name_only and node:
         # The requester's token must name exactly this node. The values may be a tuple or a list.
         is_own_node = dict(requester_extra).get(NODE_NAME) in ((node,), [node])

@@ -4,9 +4,6 @@
 request, and otherwise the reason for the refusal, which may be empty. The NodeRestriction admission
 plugin further limits the writes that are allowed here.
 
-An `Access` holds the attributes of a request. The `NodeGraph` knows which objects are *related* to
-a node, such as its pods and the Secrets that they use.
-
 Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Unlike in Kubernetes, a node
 may also watch the local PVs whose directories it hosts, and remove their finalizer. It may also
 read the ConfigMaps that describe how fake pods behave.
@@ -35,7 +32,6 @@ def authorize(
     node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant], release: Release = DEFAULT
 ) -> Verdict:
     """Authorize a node's request. The RBAC `rules` decide for resources without an authorizer."""
-    # Only a non-resource request, such as one for /healthz, has a `path`.
     authorizer = _AUTHORIZERS.get((access.group, access.resource)) if not access.path else None
     # Only this authorizer depends on a feature gate.
     if authorizer is _authorize_pod_certificate and release.disables("PodCertificateRequest"):

@@ -36,7 +36,10 @@ class _Volume:
 
 
 class NodeGraph:
-    """The objects that nodes may read."""
+    """The objects that each node may read.
+
+    They are *related* to the node: its pods, for example, and the Secrets that those use.
+    """
 
     def __init__(self) -> None:
         self._pods: dict[tuple[str, str], _Pod] = {}

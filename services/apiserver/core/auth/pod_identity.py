@@ -17,8 +17,7 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
     `write.new` is the request. `write.uid` is the UID of the requesting Node, and empty if that
     Node is missing. `write.pod` and `account` are the objects that the request names, if found.
 
-    If an object is missing or was recreated, this raises Unexplained, an API error without a
-    `reason`, so that the kubelet retries.
+    If an object is missing or was recreated, this raises Unexplained, so that the kubelet retries.
     """
     spec = trees.dict_at(write.new, "spec")
     node = write.node

@@ -4,9 +4,6 @@ Each user and group has a `_SubjectRules` for every namespace in which it is bou
 whole cluster. That holds an index of the granted rules by API group and resource. A change of a
 role or binding only discards the affected indexes, and the next check rebuilds them.
 
-A `Grant` is a parsed rule of a role, for resources or, as a `PathGrant`, for non-resource URLs. An
-`Access` is what a request wants to do. ALL is the wildcard `*`.
-
 Source: Kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac.
 """
 

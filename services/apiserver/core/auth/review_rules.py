@@ -1,7 +1,5 @@
 """Which resources are reviews, and validation of SubjectAccessReviews.
 
-Each validator yields `Causes`: one error for each invalid field.
-
 Source: Kubernetes pkg/apis/authorization/validation.
 """
 

@@ -1,8 +1,7 @@
 """Builds the ConversionReview for a CRD conversion webhook, and validates the response.
 
 The webhook must keep an object's kind, name, namespace and UID. In the metadata it may change only
-labels and annotations; other changes there are undone. Failures are raised as `Unexplained`, an API
-error that has a message but no `reason`.
+labels and annotations; other changes there are undone. Failures are raised as Unexplained.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/conversion/
 webhook_converter.go.

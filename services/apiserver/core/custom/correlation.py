@@ -1,8 +1,8 @@
 """Correlates the parts of an updated custom resource with those of the stored one.
 
-This serves validation ratcheting: an update may keep an invalid value that it does not change.
-Fields are correlated by name. List items can only be correlated in a "map list"
-(`x-kubernetes-list-type: map`), by their keys.
+Ratcheting needs this to tell which values an update leaves unchanged. Fields are correlated by
+name. List items can only be correlated in a "map list" (`x-kubernetes-list-type: map`), by their
+keys.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common, equality.go and maplist.go.
 """

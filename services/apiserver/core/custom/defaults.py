@@ -109,7 +109,7 @@ def _pruning_violations(schema: Json, value: Any) -> list[Violation]:
     coerce = coercion.compile_schema(schema, _ONLY_PRUNES)
     if coerce is not None:  # None means that this schema prunes nothing
         value_copy = orjson.loads(orjson.dumps(value))
-        coerce(value_copy, violations)  # appends to `violations`
+        coerce(value_copy, violations)
     return violations
 
 

@@ -117,6 +117,7 @@ class Definition:
         self.namespaced: bool = spec["scope"] == "Namespaced"
         self.names = Names.of(spec["names"])
         self.accepted = Names.of(status.get("acceptedNames") or {})
+        """The names that the CRD controller has accepted; empty until the status has some."""
         self.conditions: tuple[Json, ...] = tuple(status.get("conditions") or ())
         self.changed_at = revision
         """The revision of the last known change of the spec.

@@ -1,9 +1,4 @@
-"""Builds the OpenAPI documents for the groups and versions that have CRDs.
-
-Documents are generated from a `Scheme`, a registry of resources and their types. `scheme.only`
-returns a copy with exactly the given resources, and optionally more types. A `CustomResource` is
-one served version of a CRD, and its `definition` is that CRD.
-"""
+"""Builds the OpenAPI documents for the groups and versions that have CRDs."""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence

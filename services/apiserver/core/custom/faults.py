@@ -5,8 +5,7 @@ This is the slow path, which explains the errors. values.py only decides whether
 If no anyOf or oneOf alternative matches, the errors of the one with the highest score are reported.
 The points are awarded as for kube-openapi's `MatchCount`, so that both pick the same alternative.
 
-Ratcheting: errors in values that an update leaves unchanged are ignored, where old and new can be
-correlated (object fields and items of map lists).
+Errors are ratcheted where the old and the new value can be correlated.
 
 Source: kube-openapi pkg/validation/validate, Kubernetes staging/src/k8s.io/apiextensions-apiserver/
 pkg/apiserver/validation/{validation,ratcheting}.go.

@@ -42,7 +42,7 @@ def allows_type(schema: Json, value: Any) -> bool:
     types = types_of(schema)
     if value is None:
         return not types or bool(schema.get("nullable"))
-    format_ = formats.of(schema)  # such as "date-time"; empty if there is none to enforce
+    format_ = formats.of(schema)
     is_numeric = "integer" in types or "number" in types
     if format_ and not is_numeric and value.__class__ in (str, list):
         return True

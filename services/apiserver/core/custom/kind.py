@@ -1,9 +1,8 @@
 """One version of a CRD as a kind that the generic request handlers can serve.
 
-The functions below convert objects between that version and the storage version. They raise
-`Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
+The functions below convert objects between that version and the storage version. They may raise
+`Unconverted` (see `versions`).
 
-A `Definition` is a parsed CRD, and its `objects` are the `Versions` that convert its objects.
 Reads must show an object as `Definition.restored` returns it. For most objects, the stored bytes
 are known to be just that, and are not parsed.
 """
@@ -150,7 +149,7 @@ def json_of(entry: Entry, served: CustomResource) -> bytes:
     raw = entry.raw
     if raw.startswith(served.head) and not definition.defaults_status:
         return raw
-    return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
+    return entry.form(served.form, lambda raw: written(raw, served))
 
 
 def _restored_json(raw: bytes, served: CustomResource) -> bytes:

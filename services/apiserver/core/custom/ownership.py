@@ -1,10 +1,7 @@
 """Server-side apply for custom resources: how their fields are divided among field managers.
 
-`shape` derives a `Shape` from a CRD schema. It says which values are atomic, with one owner, and
-which are granular, with an owner for each field or item. `faults` checks that an apply
-configuration has the types that merging needs.
-
-The `golang` functions print values as Kubernetes' errors do.
+`shape` derives a `Shape` from a CRD schema. `faults` checks that an apply configuration has the
+types that merging needs.
 
 Source: kube-openapi pkg/schemaconv/openapi.go.
 """
@@ -51,7 +48,6 @@ class _Anything(Shape):
         return False
 
 
-# `is_open` marks a value without a type: it is granular if it is an object, and otherwise atomic.
 _ANYTHING: Final = _Anything(is_open=True)
 
 
@@ -176,7 +172,7 @@ def _check_fields(
 
 def _check_items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
     item_schema = schema.get("items") or {}
-    key_of_item = shape(schema, is_root=False).step  # identifies an item; None in an atomic list
+    key_of_item = shape(schema, is_root=False).step
     seen: set[str] = set()
     for index, item in enumerate(value):
         child_path = f"{path}[{index}]"

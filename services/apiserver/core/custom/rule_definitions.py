@@ -4,8 +4,6 @@ The rules must compile, and the schema's defaults must satisfy them. Their estim
 too. A rule's cost is that of one evaluation, multiplied by its cardinality: the largest number of
 values in one object that it can apply to.
 
-In all functions, `field` is a path within the CRD.
-
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation,
 validation.go and cel_validation.go.
 """

@@ -59,7 +59,7 @@ class Rule:
 def compile_rules(schema: Json, declaration: Declaration) -> Iterator[Rule]:
     """Yield the compiled rules of one schema node; an invalid rule carries its compile error.
 
-    `declaration.type` is the CEL type of the node's values, and so the type of `self`.
+    The node's `declaration` gives the type of `self`.
     """
     for rule in schema.get(RULES) or ():
         is_old_self_optional = bool(rule.get("optionalOldSelf"))

@@ -90,7 +90,7 @@ def declare(
             return _declare_string(schema)
         case str() as scalar if scalar in _SCALARS:
             type_, bytes_min = _SCALARS[scalar]
-            # `sized` sets the maximum length. Scalars and objects have no length, so they get 0.
+            # Scalars and objects have no length, so their maximum is 0.
             return Declaration(type_.sized(0), bytes_min)
     return None
 
@@ -145,7 +145,6 @@ def _declare_list(schema: Json, type_name: str) -> Declaration | None:
     if item is None:
         return None
     size_max = _limit(schema, "maxItems", _CONTENT_BYTES_MAX // (item.bytes_min + 1))
-    # `keys` says what identifies an item: its value (empty), these fields, or its position (None).
     match schema.get("x-kubernetes-list-type"):
         case "set":
             keys: tuple[str, ...] | None = ()
@@ -179,7 +178,7 @@ def _declare_object(schema: Json, type_name: str, *, is_resource: bool) -> Decla
         return cache[escaped]
 
     def find_field(escaped: str) -> Field | None:
-        # RESERVED holds CEL's reserved words, such as `namespace`, which may appear unescaped.
+        # CEL's reserved words, such as `namespace`, may appear unescaped.
         key = escaped if escaped in RESERVED else unescape(escaped)
         if key is None or key not in properties:
             return None

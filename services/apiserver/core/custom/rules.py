@@ -1,10 +1,6 @@
 """Evaluates a CRD's `x-kubernetes-validations` CEL rules on an object.
 
-Ratcheting: failures on values that an update leaves unchanged are ignored, except for transition
-rules (those that use oldSelf).
-
-`inline_budget.evaluate` runs an expression and returns its value and cost. If that costs too much
-for the event loop, it raises an exception on which the caller repeats the work in a thread.
+Failures are ratcheted, except for those of transition rules, which use oldSelf.
 
 Source: Kubernetes
 staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go.
@@ -223,7 +219,7 @@ class _RuleEvaluation:
                 continue
             variables = {"self": new, "oldSelf": old}
             if rule.is_old_self_optional:
-                # With optionalOldSelf, `oldSelf` is a CEL optional; NONE is the empty one.
+                # With optionalOldSelf, `oldSelf` is a CEL optional.
                 variables["oldSelf"] = NONE if old is None else Optional(old)
             try:
                 result, cost = inline_budget.evaluate(

@@ -35,9 +35,8 @@ _STATUS = "status"
 class Structural:
     """Prunes, defaults and validates custom resources by their CRD's structural schema.
 
-    Implements `pybernetes.schema.custom.Handling`. A `tree` is an object's JSON, which is changed
-    in place. Pruning and defaulting collect `Violation`s, which the caller receives as `Problem`s.
-    Validation yields `Cause`s, the field errors of a Status.
+    Implements `pybernetes.schema.custom.Handling`. A `tree` is changed in place. Pruning and
+    defaulting collect `Violation`s, which the caller receives as `Problem`s.
     """
 
     def __init__(self, schema: Json) -> None:

@@ -1,7 +1,6 @@
 """Validates a CRD schema: the constructs that are forbidden anywhere in it.
 
-Throughout, `tree` is a schema or subschema as JSON, and `field` is its path in the CRD. The
-validators yield one `Cause` for each error.
+Throughout, `tree` is a schema or subschema.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation.
 """

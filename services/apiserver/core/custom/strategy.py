@@ -1,7 +1,5 @@
 """The strategy of custom resources, derived from their CRD.
 
-A strategy holds a resource's own rules for preparing and validating creates and updates.
-
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/
 {strategy,status_strategy,validator}.go.
 """
@@ -30,7 +28,7 @@ class CustomStrategy(Strategy):
 
     skips_schema_validation = True
     needs_resource_version = True
-    status_preserves = OBJECT_METADATA  # the metadata that a status update cannot change
+    status_preserves = OBJECT_METADATA
     allows_unqualified_finalizers = True
     tolerates_stored_errors = False  # ratcheting has its own rules
 

@@ -3,9 +3,6 @@
 Every field must be declared outside of the "junctors" `anyOf`, `allOf`, `oneOf` and `not`. Those
 may only constrain values.
 
-The validators yield `Causes`, which are Kubernetes' field errors. Their parameter `field` is the
-path of `schema` within the CRD.
-
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema.
 """
 

@@ -1,7 +1,7 @@
 """Edits that remove a disabled feature from an object that is being written.
 
 For most features it is enough to remove one field (`drop_field`). The others need the functions in
-`EDITS`. `pybernetes/machinery/releases.toml` refers to them by key, and `writes.py` applies them.
+`EDITS`. The release table refers to them by key, and `writes.py` applies them.
 
 An edit receives one part of the object, such as a PodSpec. It returns the fields to change there,
 where None means removal. It returns `{}` if the part does not use the feature.

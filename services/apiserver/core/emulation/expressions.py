@@ -1,7 +1,7 @@
 """Rejects CEL expressions that call functions which the emulated release does not have yet.
 
-`pybernetes/machinery/releases.toml` lists them under `functions`. An entry is a function, a
-namespace such as `format.`, or a two-variable macro such as `all/2`.
+The release table lists them under `functions`. An entry is a function, a namespace such as
+`format.`, or a two-variable macro such as `all/2`.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,6 @@
 """Rewrites an OpenAPI document as an older Kubernetes release would publish it.
 
-`release.without(KEY)` lists the changes that the release does not have yet, from
-`pybernetes/machinery/releases.toml`. Each is undone here:
+These changes of the release table are undone here:
 
 - `fields` were added later, and are removed.
 - `optional` fields became optional later, and are required again; `required` is the reverse.

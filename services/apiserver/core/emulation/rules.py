@@ -1,10 +1,7 @@
 """Validation rules of older Kubernetes releases, which later ones have relaxed.
 
-`pybernetes/machinery/releases.toml` lists the keys of RULES and UPDATE_RULES under `rules`.
-`writes.py` runs those that apply to the emulated release, in addition to the regular validation.
-
-A rule yields `Causes`, which are field errors. `trees.indexed` returns each list item with its
-path.
+The release table lists the keys of RULES and UPDATE_RULES under `rules`. `writes.py` runs those
+that apply to the emulated release, in addition to the regular validation.
 
 Source: Kubernetes pkg/apis/*/validation, as of the releases that had each rule.
 """

@@ -1,8 +1,8 @@
 """The strategies of resources as they behaved in older Kubernetes releases.
 
-Each class undoes a later change in the resource's regular strategy.
-`pybernetes/machinery/releases.toml` says, under `strategies`, which release or feature gate brought
-that change, and `served_resources` picks the strategy accordingly.
+Each class undoes a later change in the resource's regular strategy. The release table says, under
+`strategies`, which release or feature gate brought that change, and `served_resources` picks the
+strategy accordingly.
 """
 
 from collections.abc import Mapping

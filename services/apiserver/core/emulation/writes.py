@@ -1,19 +1,12 @@
 """Makes writes behave as in an older Kubernetes release, or with other feature gates.
 
-The server implements the latest release, and the table `pybernetes/machinery/releases.toml` lists
-what each release and gate added. A feature is "missing" if the emulated release lacks it or has its
-gate off. `Emulation` acts on these lists of each missing feature:
+`Emulation` acts on these lists of each missing feature in the release table:
 
     fields, drops  fields to remove from written objects ("drops35": only from 1.35 on)
     edits          names of functions in EDITS, which undo more than one field
     rules          names of validation rules that the feature relaxed, and which apply again
     functions      CEL functions that new expressions may not use
     errors         patterns of validation errors to suppress
-
-`release.without("rules")` returns the "rules" entries of all missing features.
-
-The table's entries name types, such as `core.v1.PodSpec`. A "part" is a value of such a type
-anywhere in an object, so one entry covers pods and the templates of all workloads.
 """
 
 import re
@@ -46,7 +39,7 @@ class Parts:
 
     def of(self, root: Type, obj: Json | None) -> Iterable[tuple[str, Json, str]]:
         """Return (type name, part, path) for the wanted parts of an object, parents first."""
-        is_custom = root.handling is not None  # only the types of custom resources have it
+        is_custom = root.handling is not None
         if not self._wanted or is_custom:
             return ()  # nothing in a custom resource depends on the release
         if (routes := self._routes.get(root)) is None:
@@ -107,10 +100,7 @@ def _object_type(type_: Type) -> Type:
 
 
 def _edits_by_type(release: Release) -> dict[str, list[tuple[str, Edit]]]:
-    """Return, by type name, each missing feature's name with an edit that removes it.
-
-    An edit takes a part, and returns new values for its fields; None means to delete the field.
-    """
+    """Return, by type name, each missing feature's name with an edit that removes it."""
     edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
     if release.keeps_gated_fields:  # a special case for 1.36 with its default gates
         return edits

@@ -1,8 +1,7 @@
 """Strategies for ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
 
-A *strategy* holds the API server's rules for one resource. These strategies validate the objects,
-which includes compiling their CEL expressions. Validators yield `Causes`, which are Kubernetes'
-field errors. Applying the policies to requests is the job of `..admission.policies`.
+The strategies validate the objects, which includes compiling their CEL expressions. Applying the
+policies to requests is the job of `..admission.policies`.
 
 Source: Kubernetes pkg/registry/admissionregistration, pkg/apis/admissionregistration/validation.
 """
@@ -47,9 +46,9 @@ class ValidatingPolicies(Strategy):
     """admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy."""
 
     allows_unqualified_finalizers = True
-    skips_schema_validation = True  # `validate` covers the schema's checks
+    skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change labels and the like
+    status_preserves = OBJECT_METADATA
     has_generation = True
     needs_resource_version = True
     columns = (

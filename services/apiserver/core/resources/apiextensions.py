@@ -1,11 +1,7 @@
 """The strategy for apiextensions.k8s.io/v1 CustomResourceDefinitions (CRDs).
 
-A strategy holds a resource's defaults, validation and table columns. Validators yield field errors
-(`Causes`).
-
-Kubernetes validates a CRD in its internal form, in which the fields that are equal in all versions
-are hoisted into `spec`. This module reports the errors of those fields at Kubernetes'
-paths: at `spec.validation`, for example, for the schema of a CRD with only one version.
+The errors of hoisted fields (see `crd_versions`) are reported at Kubernetes' paths: at
+`spec.validation`, for example, for the schema of a CRD with only one version.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/{registry,apis}.
 """

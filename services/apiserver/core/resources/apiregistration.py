@@ -60,8 +60,6 @@ class ApiServices(Strategy):
         """Clear the status; a local APIService is Available at once."""
         super().prepare_for_create(obj, ctx)
         if trees.at(obj, "spec.service") is None:
-            # LOCAL is an Available=True condition. `with_condition` returns an updated object, or
-            # None if the condition is already set.
             obj |= with_condition(obj, LOCAL, ctx.now) or {}
 
     def unowned(self, subresource: str) -> Sequence[str]:

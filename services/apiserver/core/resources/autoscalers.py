@@ -61,7 +61,6 @@ class HorizontalPodAutoscalers(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         obj_v2 = _as_v2(obj)
         super().prepare_for_create(obj_v2, ctx)
-        # `ctx.release` is the emulated Kubernetes version, which may lack this feature gate.
         if not ctx.release.disables("HPAGeneration"):
             obj_v2["metadata"]["generation"] = 1
         _write_back_if_v1(obj, obj_v2)

@@ -109,7 +109,7 @@ class CertificateSigningRequests(Strategy):
         """Reset the fields that this endpoint may not change, and timestamp the conditions."""
         if ctx.subresource not in ("approval", "status"):
             for key in ("spec", "status"):
-                keep(new, old, key)  # copies the old value into `new`
+                keep(new, old, key)
             return
         self.keep_all_but_status(new, old)
         status = new["status"]

@@ -1,8 +1,5 @@
 """Strategies for v1 ConfigMap and Secret.
 
-A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. Validators yield
-field errors (`Causes`), which `checks` builds.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go.
 """
 

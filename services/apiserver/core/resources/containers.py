@@ -1,8 +1,5 @@
 """Validation of a pod's containers, init containers and ephemeral containers.
 
-A validator yields `Causes`, which are field errors. Its `field` argument is the path of what it
-checks. `trees.indexed` returns the items of a list with their paths, such as `spec.containers[0]`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateContainers,
 validateInitContainers, validateEphemeralContainers).
 """

@@ -1,8 +1,5 @@
 """Strategies for VolumeAttachment, CSIDriver, CSINode and CSIStorageCapacity.
 
-A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. Validators yield
-field errors (`Causes`), which `checks` builds.
-
 Source: Kubernetes pkg/registry/storage, pkg/apis/storage/validation.
 """
 
@@ -35,7 +32,7 @@ class VolumeAttachments(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change these metadata fields
+    status_preserves = OBJECT_METADATA
     needs_resource_version = True
     columns = (
         cols.NAME,

@@ -18,10 +18,10 @@ _STRATEGY_TYPES = ("Recreate", "RollingUpdate")
 class Deployments(Workloads):
     """apps/v1 Deployment."""
 
-    skips_schema_validation = True  # `validate` covers the structural checks too
+    skips_schema_validation = True
     has_status = True
     has_generation = True
-    status_preserves = ("labels",)  # the metadata that a status update cannot change
+    status_preserves = ("labels",)
     columns = (
         cols.NAME,
         cols.computed("Ready", workloads.ready_cell, "Ready replicas out of desired replicas."),

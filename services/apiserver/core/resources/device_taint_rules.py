@@ -25,7 +25,7 @@ class DeviceTaintRules(Strategy):
     skips_schema_validation = True
     has_status = True
     has_generation = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
+    status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
         cols.at("Key", f"{_TAINT}.key"),
@@ -65,7 +65,6 @@ class DeviceTaintRules(Strategy):
         """Validate the conditions."""
         field = "status.conditions"
         conditions = trees.list_at(new, field)
-        # `is_declarative` words the errors as Kubernetes' declarative validation does.
         yield from condition_rules.conditions(field, conditions, is_declarative=True)
         if len(conditions) > CONDITIONS_MAX:
             yield checks.too_many(field, len(conditions), CONDITIONS_MAX)

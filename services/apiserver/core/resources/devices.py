@@ -1,9 +1,5 @@
 """Dynamic Resource Allocation (DRA): DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
-Each `Strategy` has one kind's defaults, validation and table columns. It `skips_schema_validation`
-because its own checks cover the schema's. Validators yield their errors (`Causes`). `trees.indexed`
-yields each item of a list with its field path.
-
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
 """
 
@@ -67,7 +63,7 @@ class ResourceClaims(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
+    status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
         cols.computed("State", _state_cell, "Allocation state of the ResourceClaim."),

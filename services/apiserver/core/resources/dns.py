@@ -1,8 +1,5 @@
 """Validation of a pod's hostname and DNS settings.
 
-Each function takes a pod's spec and the spec's `field` path, and yields field errors (`Causes`).
-`trees.indexed` pairs each item of a list with its path, such as `spec.hostAliases[0]`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (validatePodDNSConfig,
 validatePodHostName, ValidateHostAliases).
 """

@@ -1,9 +1,5 @@
 """discovery.k8s.io/v1 EndpointSlice and v1 Endpoints.
 
-Each class is a `Strategy`: a resource's defaults, validation and `kubectl get` columns. `validate`
-applies to both creations and updates. Validators yield `Causes`, which are field errors.
-`trees.indexed` pairs each item of a list with its field path, such as `ports[0]`.
-
 Differs: addresses in 127.0.0.0/8 are left to the admission plugin LoopbackEndpoints.
 
 Source: Kubernetes pkg/registry/discovery/endpointslice, pkg/apis/discovery/validation and, for
@@ -55,7 +51,7 @@ class EndpointSlices(Strategy):
 
     skips_schema_validation = True
     has_generation = True
-    counts_dropped_fields = True  # even a field whose feature gate is off raises the generation
+    counts_dropped_fields = True
     columns = (
         cols.NAME,
         cols.at("AddressType", "addressType"),
@@ -102,7 +98,6 @@ class EndpointSlices(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the endpoints if they change. The addressType is immutable."""
         if new.get("endpoints") != old.get("endpoints"):
-            # Errors that the old object already had are tolerated.
             yield from checks.newly_invalid(self.validate_create, new, old)
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 

@@ -1,9 +1,5 @@
 """Validation of a container's environment variables and their sources.
 
-Each validator yields `Causes`, which are field errors. `field` is the path of the validated value,
-such as `spec.containers[0]`. A rule such as `names.env_var_name` returns error messages, which
-`checks.named` turns into field errors; `checks.required_name` also rejects an empty value.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateEnv, ValidateEnvFrom) and
 pkg/apis/core/pods/helpers.go (ConvertDownwardAPIFieldLabel).
 """

@@ -1,8 +1,7 @@
 """Events, which are one stored kind in two versions: v1 and events.k8s.io/v1.
 
 Events are stored as v1, and `..writing.convert` produces the other version. Validation runs on the
-v1 form. The `_cell` functions compute the columns of `kubectl get events`; a column with `wide` or
-`priority=1` appears only with `-o wide`.
+v1 form. The `_cell` functions compute the columns of `kubectl get events`.
 
 Source: Kubernetes pkg/registry/core/event/strategy.go, pkg/apis/core/validation/events.go.
 """
@@ -190,8 +189,6 @@ class NewEvents(Events):
     name_rule = staticmethod(names.dns1123_subdomain)
     controller_error_path = "reportingController"
     columns = tuple(_with_conversion_to_v1(column) for column in Events.columns)
-    # Each keyword maps a field selector to its path in the v1 form. An underscore stands for a dot:
-    # `regarding_kind` is the selector `regarding.kind`.
     field_paths = selectable(
         "reason",
         "type",

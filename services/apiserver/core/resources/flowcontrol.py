@@ -1,9 +1,5 @@
 """Strategies for FlowSchema and PriorityLevelConfiguration, of API Priority and Fairness.
 
-A strategy holds a kind's validation and its `kubectl get` columns. Validators yield one cause for
-each field error. `checks.all_or_some` requires a non-empty list that is either just `*` or has no
-`*`.
-
 Source: Kubernetes pkg/registry/flowcontrol, pkg/apis/flowcontrol/validation.
 """
 

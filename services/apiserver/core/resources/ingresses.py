@@ -1,8 +1,5 @@
 """The defaults, validation and `kubectl get` columns of Ingress and IngressClass.
 
-Each validator yields `Causes`: one error for each invalid field. `trees.indexed` pairs each list
-item with its path, such as `spec.rules[0]`.
-
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """
 
@@ -40,7 +37,7 @@ def _addresses_cell(ingress: Json) -> str:
 class Ingresses(Strategy):
     """networking.k8s.io/v1 Ingress."""
 
-    skips_schema_validation = True  # the methods below cover the structural checks too
+    skips_schema_validation = True
     has_status = True
     has_generation = True
     columns = (
@@ -187,7 +184,7 @@ class IngressClasses(Strategy):
     """networking.k8s.io/v1 IngressClass."""
 
     skips_schema_validation = True
-    update_errors_first = True  # the errors of `validate_update` precede those of `validate`
+    update_errors_first = True
     has_generation = True
     columns = (
         Column(

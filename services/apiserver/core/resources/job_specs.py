@@ -1,8 +1,5 @@
 """Validation of Job specs, in Jobs and in the templates of CronJobs.
 
-Each validator yields `Causes`, the errors that it finds. `field` is the path of the validated
-value, for those errors. `trees.indexed` pairs each item of a list with its own path.
-
 Source: Kubernetes pkg/apis/batch/validation/validation.go (validateJobSpec and what it calls).
 """
 

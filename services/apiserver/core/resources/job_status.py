@@ -31,7 +31,6 @@ _EXCLUSIVE_CONDITIONS = (
 
 def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
-    # Errors that the stored Job already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_consistency, new, old)
     new_status = trees.dict_at(new, "status")
     old_status = trees.dict_at(old, "status")

@@ -1,8 +1,5 @@
 """Defaulting, validation and `kubectl get` columns of batch/v1 Job and CronJob.
 
-A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
-(`Causes`).
-
 Source: Kubernetes pkg/registry/batch, pkg/apis/batch.
 """
 
@@ -112,7 +109,7 @@ class Jobs(Strategy):
         spec.setdefault("manualSelector", False)
         replacement = "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed"
         spec.setdefault("podReplacementPolicy", replacement)
-        workloads.default_labels(obj)  # a Job without labels gets those of its pod template
+        workloads.default_labels(obj)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Generate a unique selector and pod labels, unless manualSelector is set."""
@@ -124,7 +121,7 @@ class Jobs(Strategy):
         pod_labels = trees.ensure(pod_metadata, "labels")
         for key, value in _generated_labels(obj).items():
             pod_labels.setdefault(key, value)
-        workloads.default_labels(obj)  # a Job without labels gets those of its pod template
+        workloads.default_labels(obj)
         match_labels = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
         match_labels.setdefault(UID_LABEL, trees.text_at(obj, "metadata.uid"))
 

@@ -20,8 +20,7 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Yield the errors in a container's volumeMounts and volumeDevices.
 
-    `field` is the container's field path, such as `spec.containers[0]`. `volumes` holds the pod's
-    volumes by name.
+    `volumes` holds the pod's volumes by name.
     """
     device_paths = _paths_by_name(container, "volumeDevices", "devicePath")
     seen_paths: set[str] = set()

@@ -19,7 +19,7 @@ FINALIZER = "kubernetes"
 class Namespaces(Strategy):
     """v1 Namespace: removed once its contents are gone and `spec.finalizers` is empty."""
 
-    skips_schema_validation = True  # the validation below covers the schema's checks
+    skips_schema_validation = True
     has_status = True
     name_rule = staticmethod(names.dns1123_label)
     field_paths: ClassVar[Mapping[str, str]] = {

@@ -1,10 +1,5 @@
 """networking.k8s.io/v1: NetworkPolicy, IPAddress, ServiceCIDR.
 
-Each `Strategy` holds the defaults, validation and `kubectl get` columns of one resource. Validators
-yield `Causes`, which are field errors. They cover the structure too, hence
-`skips_schema_validation`. `trees.indexed` returns each item of a list with its field path, such as
-`spec.ingress[0]`.
-
 Source: Kubernetes pkg/registry/networking, pkg/apis/networking/validation.
 """
 
@@ -191,7 +186,7 @@ class ServiceCidrs(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change labels and the like
+    status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
         cols.computed(

@@ -1,7 +1,7 @@
 """The API server's rules for Nodes: defaults, validation and the columns of `kubectl get`.
 
-Validators yield `Causes`, which are Kubernetes' field errors. Some have a path that is not the
-field's own, such as `metadata.taints`, because Kubernetes reports them so.
+Some errors have a path that is not the field's own, such as `metadata.taints`, because Kubernetes
+reports them so.
 
 Source: Kubernetes pkg/registry/core/node/strategy.go.
 """
@@ -133,7 +133,6 @@ class Nodes(Strategy):
         if subresource == "status":
             yield from _validate_resources(new)
             field = "status.declaredFeatures"
-            # Only errors that the old object lacks count, so an invalid Node stays writable.
             yield from checks.newly_invalid(
                 _validate_features, trees.list_at(new, field), trees.list_at(old, field)
             )

@@ -97,7 +97,7 @@ class PersistentVolumes(Strategy):
         client_sets_time = status.get(_TRANSITION_TIME_KEY) not in (None, old_time)
         if client_sets_time:
             return
-        keep(status, old_status, _TRANSITION_TIME_KEY)  # copies the stored time into `status`
+        keep(status, old_status, _TRANSITION_TIME_KEY)
         if status.get("phase") != old_status.get("phase"):
             status[_TRANSITION_TIME_KEY] = timestamps.format(ctx.now)
 

@@ -1,8 +1,5 @@
 """The well-known annotations of pods and pod templates.
 
-The validators yield `Causes`: one field error for each problem. A `field` parameter is the path
-that those errors name, such as `metadata.annotations`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodSpecificAnnotations,
 ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields) and
 pkg/registry/core/pod/strategy.go (applyAppArmorVersionSkew).

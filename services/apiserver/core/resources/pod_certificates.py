@@ -3,8 +3,7 @@
 The spec is immutable, and the status is written once. `admission/signers.py` checks who writes it,
 and when.
 
-spec.stubPKCS10Request holds a certificate signing request with the pod's public key. The validators
-yield field errors; `invalid_unshown` makes one without the value.
+spec.stubPKCS10Request holds a certificate signing request with the pod's public key.
 
 Source: Kubernetes pkg/registry/certificates/podcertificaterequest, pkg/apis/certificates.
 """
@@ -42,7 +41,6 @@ class PodCertificateRequests(Strategy):
     needs_resource_version = True
     has_status = True
     status_preserves = OBJECT_METADATA
-    # The fields that field selectors can use.
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", _SIGNER_PATH, "spec.podName", "spec.nodeName")
     }
@@ -132,7 +130,6 @@ def _validate_conditions(conditions: list[Json]) -> Causes:
             yield checks.invalid(f"{path}.type", condition_type, detail)
         has_final_state = True
         yield from checks.unset_or_one_of(f"{path}.status", condition.get("status", ""), ("True",))
-    # `is_declarative` only selects the wording of Kubernetes' declarative validation.
     yield from condition_rules.conditions(_CONDITIONS_PATH, conditions, is_declarative=True)
 
 

@@ -1,9 +1,5 @@
 """Validation of updates of a pod's status, some of whose changes are irreversible.
 
-Each validator yields one `Cause` for each field error. `trees.indexed` pairs each item of a list
-with its field path, such as `status.conditions[0]`; its optional third argument is a prefix for
-that path.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodStatusUpdate).
 """
 
@@ -60,7 +56,6 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
             yield from _validate_stay_terminated(status, status_list, terminated_names)
     for key in ("podIPs", "hostIPs"):
         yield from _validate_addresses(status, key)
-    # Errors that the stored pod already has are not reported, so that it stays writable.
     yield from checks.newly_invalid(_validate_consistency, new, old)
 
 

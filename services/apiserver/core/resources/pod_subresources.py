@@ -1,9 +1,7 @@
 """Validation of pod updates through the `ephemeralcontainers` and `resize` subresources.
 
 Such a request carries a whole pod. `keep_all_but_*` first resets what the subresource may not
-change to the stored value; `keep(target, source, key)` copies one key, or its absence.
-
-`checks.WHOLE` is the field path of an error about the whole pod.
+change to the stored value.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
 ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContainerUpdates,

@@ -1,10 +1,6 @@
 """The strategy for v1 Pods, and the binding of a pod to a node.
 
-`podspec` has the defaults and rules that pods share with pod templates. A `Release` is the
-Kubernetes release that the server emulates. `release.disables("SomeGate")` is true if that feature
-gate is off, and `release.disables("1.37")` is true if the release is older than 1.37.
-
-`keep(new, old, key)` copies a key from `old` to `new`, or removes it if `old` lacks it.
+`podspec` has the defaults and rules that pods share with pod templates.
 
 Source: Kubernetes pkg/registry/core/pod/strategy.go.
 """
@@ -63,9 +59,9 @@ _SCHEDULING_GATED_CONDITION = {
 class Pods(Strategy):
     """v1 Pod."""
 
-    skips_schema_validation = True  # the validation here includes the schema's checks
-    validates_spec_only = True  # `validate` can be skipped for an unchanged spec
-    is_templated = True  # creates that differ only in name have otherwise equal results
+    skips_schema_validation = True
+    validates_spec_only = True
+    is_templated = True
     has_status = True
     has_generation = True
     has_grace_period = True

@@ -1,8 +1,5 @@
 """Validation of probes and lifecycle hooks.
 
-Each function returns or yields a `Cause`, which is a field error, for each violation. `field` is
-the path that the error names, such as `spec.containers[0].livenessProbe`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateProbe, validateHandler,
 validateLifecycle).
 """

@@ -1,8 +1,5 @@
 """Defaulting and validation of v1 ResourceQuota and LimitRange.
 
-A `Strategy` holds the API server's rules for one kind. Each validator yields its field errors
-(`Causes`).
-
 Source: Kubernetes pkg/apis/core/validation.
 """
 

@@ -1,9 +1,5 @@
 """RBAC roles and bindings, rbac.authorization.k8s.io/v1.
 
-A `Strategy` holds the hooks with which the API server defaults and validates one resource.
-`trees.indexed` yields each item of a list with its field path, such as `rules[0]`. Validation
-yields `Causes`, which are field errors.
-
 Source: Kubernetes pkg/apis/rbac, pkg/registry/rbac.
 """
 
@@ -26,8 +22,8 @@ _SUBJECT_KINDS: Final = ("ServiceAccount", *_USER_AND_GROUP_KINDS)
 class Roles(Strategy):
     """Role: RBAC permissions in one namespace."""
 
-    skips_schema_validation = True  # `validate` covers all that the schema would check
-    creates_on_update = True  # a PUT creates a missing object
+    skips_schema_validation = True
+    creates_on_update = True
     name_rule = staticmethod(names.path_segment)
     allows_non_resource_urls = False
 

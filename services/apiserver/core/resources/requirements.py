@@ -1,7 +1,6 @@
 """The resource requests and limits of containers and pods.
 
-Throughout, `kind` is "requests" or "limits", and `field` is the path for error messages. Validators
-yield `Causes`, which are field errors. `trees.indexed` yields a list's items with their paths.
+Throughout, `kind` is "requests" or "limits".
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.

@@ -1,8 +1,5 @@
 """resource.k8s.io/v1 ResourceSlice: the devices that a DRA driver publishes for one location.
 
-A `Strategy` holds the defaults, validation and `kubectl get` columns of one kind. Validators yield
-field errors (`Causes`), which `checks` builds.
-
 Source: Kubernetes pkg/registry/resource/resourceslice, pkg/apis/resource/validation.
 """
 
@@ -48,7 +45,7 @@ class ResourceSlices(Strategy):
 
     skips_schema_validation = True
     has_generation = True
-    counts_dropped_fields = True  # fields that a feature gate drops still raise the generation
+    counts_dropped_fields = True
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", "spec.driver", "spec.nodeName", "spec.pool.name")
     }
@@ -114,7 +111,6 @@ class ResourceSlices(Strategy):
         """The pool name, driver and nodeName are immutable."""
         for path in ("spec.pool.name", "spec.driver", "spec.nodeName"):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
-        # Report only errors that the update adds, so that an invalid stored object stays writable.
         yield from checks.newly_invalid(_validate_node_selectors, new, old)
 
 

@@ -1,8 +1,5 @@
 """Validation of pod affinity, topology spread constraints, tolerations and scheduling gates.
 
-Each validator yields its field errors (`Causes`). `field` is the path of the validated value, for
-messages. `trees.indexed` returns a list's items with their paths, such as `spec.tolerations[0]`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateAffinity,
 validateTopologySpreadConstraints, ValidateTolerations) and pkg/registry/core/pod/strategy.go
 (mutatePodAffinity, mutateTopologySpreadConstraints).

@@ -1,8 +1,5 @@
 """Validation of security contexts: users, profiles, sysctls and host namespaces.
 
-Each validator yields its errors (`Causes`), and `field` is the path under which they are reported.
-`trees.indexed` pairs each item of a list with its field path.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateSecurityContext,
 validatePodSpecSecurityContext, validateWindowsHostProcessPod, validateHostUsers, validateOS).
 """

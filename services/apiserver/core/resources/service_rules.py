@@ -85,7 +85,6 @@ def validate_service(service: Json) -> Causes:
         if syntax_errors:
             yield from syntax_errors
         else:
-            # The address must also not be unspecified, loopback or link-local.
             yield from ips.reachable(field, address)
     yield from checks.one_of("spec.type", service_type, SERVICE_TYPES)
     yield from _validate_port_numbers(spec, service_type)

@@ -1,8 +1,5 @@
 """The defaults, update rules and `kubectl get` columns of v1 Service.
 
-`trees.ensure` creates a missing object. `keep(new, old, key)` copies a field from `old` to `new`,
-or removes it if `old` lacks it.
-
 Source: Kubernetes pkg/registry/core/service and pkg/apis/core/validation.
 """
 
@@ -107,8 +104,8 @@ def _cluster_ip_cell(service: Json) -> str:
 class Services(Strategy):
     """The hooks that the API server calls when a Service is created or updated."""
 
-    skips_schema_validation = True  # `validate` covers the structure too
-    update_errors_first = True  # the errors of `validate_update` precede those of `validate`
+    skips_schema_validation = True
+    update_errors_first = True
     has_status = True
     creates_on_update = True
     name_rule = staticmethod(names.dns1123_label)

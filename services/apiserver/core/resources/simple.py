@@ -1,8 +1,4 @@
-"""The kinds that need little more than the columns that `kubectl get` shows.
-
-A `Strategy` has the API server's rules for one kind. With `skips_schema_validation`, its objects
-are not checked against the schema, because the strategy's validation covers those checks.
-"""
+"""The kinds that need little more than the columns that `kubectl get` shows."""
 
 from collections.abc import Callable
 

@@ -1,8 +1,5 @@
 """apps/v1 StatefulSet, DaemonSet and ControllerRevision.
 
-Each class is the `Strategy` of one kind: its defaults, its validation and its columns for
-`kubectl get`. `trees.ensure` returns a child dict, adding it if needed.
-
 Source: Kubernetes pkg/registry/apps/{statefulset,daemonset,controllerrevision}.
 """
 

@@ -35,7 +35,7 @@ class StorageVersionMigrations(Strategy):
     skips_schema_validation = True
     needs_resource_version = True
     has_status = True
-    status_preserves = OBJECT_METADATA  # a status update cannot change labels, finalizers and so on
+    status_preserves = OBJECT_METADATA
     columns = (
         dataclasses.replace(cols.NAME, format=""),
         cols.computed(

@@ -36,7 +36,7 @@ def _is_default(storage_class: Json) -> bool:
 class StorageClasses(Strategy):
     """storage.k8s.io/v1 StorageClass."""
 
-    skips_schema_validation = True  # `validate` covers all structural checks
+    skips_schema_validation = True
     columns = (
         Column(
             "Name",
@@ -92,7 +92,7 @@ class VolumeAttributesClasses(Strategy):
     """storage.k8s.io/v1 VolumeAttributesClass."""
 
     skips_schema_validation = True
-    update_errors_first = True  # errors of `validate_update` are listed before those of `validate`
+    update_errors_first = True
     columns = (cols.NAME, cols.at("DriverName", "driverName"), cols.AGE)
 
     def validate(self, obj: Json) -> Causes:

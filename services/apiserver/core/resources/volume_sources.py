@@ -1,8 +1,5 @@
 """Validation of the volume sources of pods and PersistentVolumes (PVs).
 
-Each validator yields field errors (`Causes`). Its `field` is the source's path in those errors,
-such as `spec.volumes[0].nfs`.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateHostPathVolumeSource and its
 neighbours).
 """

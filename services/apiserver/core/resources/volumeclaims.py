@@ -1,7 +1,5 @@
 """v1 PersistentVolumeClaim (PVC), and the PVC templates of pods and StatefulSets.
 
-Validators yield `Causes`, which are field errors.
-
 Source: Kubernetes pkg/registry/core/persistentvolumeclaim, pkg/api/persistentvolumeclaim and
 pkg/apis/core/validation/validation.go (ValidatePersistentVolumeClaimSpec).
 """
@@ -176,7 +174,7 @@ def _validate_status(pvc: Json) -> Causes:
     for field in (_RESIZE_STATUSES_PATH, "status.allocatedResources"):
         for name in trees.dict_at(pvc, field):
             yield from checks.named(field, name, names.qualified_name)
-            if is_native(name):  # it has no domain, or is in kubernetes.io
+            if is_native(name):
                 yield from checks.one_of(field, name, ("storage",))
     for name, state in trees.dict_at(pvc, _RESIZE_STATUSES_PATH).items():
         if state not in _RESIZE_STATES:

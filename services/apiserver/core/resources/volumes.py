@@ -1,9 +1,5 @@
 """Validation of the volumes of a pod or pod template.
 
-Each validator yields `Causes`: one error for each invalid field. Its `field` is the path at which
-errors are reported, such as `spec.volumes[0].secret`. `trees.indexed` pairs each item of a list
-with its field path.
-
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateVolumes, validateVolumeSource,
 validateProjectionSources).
 """

@@ -1,7 +1,6 @@
 """Validation shared by the workload kinds.
 
-These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. A validator
-yields `Causes`, which are field errors.
+These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers.
 
 Source: Kubernetes pkg/apis/apps/validation/validation.go.
 """

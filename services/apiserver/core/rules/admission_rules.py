@@ -1,8 +1,5 @@
 """Validation of the rules, selectors and matchConditions of webhooks and policies.
 
-Each function yields `Causes`, the field errors that it finds. `path` is the field path for those
-errors, such as `webhooks[0].rules[1]`.
-
 Source: Kubernetes pkg/apis/admissionregistration/validation.
 """
 

@@ -1,6 +1,5 @@
 """Field errors in Kubernetes' wording, and the checks that many kinds share.
 
-A field error is a `Cause`: an item of `details.causes` in the response to an invalid object.
 Functions that return a `Cause` only build it. The checks return the errors that they find, and
 callers collect them with `yield from`.
 

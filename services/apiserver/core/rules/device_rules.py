@@ -1,9 +1,5 @@
 """Validation of device requests, names and taints in Dynamic Resource Allocation (DRA).
 
-Each validator yields its errors (`Causes`); `path` or `field` is the field path that they name.
-`checks.named` checks a string against a name format, and `checks.driver` against the format of
-driver names.
-
 Source: Kubernetes pkg/apis/resource/validation.
 """
 

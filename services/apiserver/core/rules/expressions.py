@@ -3,9 +3,6 @@
 The module first declares the CEL types of the variables that expressions can read. A `Compiler`
 turns the source text into `Expression`s, and a `Run` evaluates them for one request.
 
-`object_of(name, lookup)` declares a CEL object type, whose `lookup` returns the field with a given
-name, or None. `DYN` is the type of a value that is checked only at run time.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/cel.
 """
 
@@ -285,8 +282,6 @@ class Run:
     def evaluate(self, program: Program) -> Any:
         """Return the value of a program. Raises OutOfBudget, EvaluationError and CostExceeded."""
         try:
-            # On the event loop, a costly expression raises InlineBudgetExceeded here, and the
-            # caller then repeats the work in a thread.
             value, cost = inline_budget.evaluate(program, self._values, CALL_BUDGET)
         except (EvaluationError, CostExceeded) as error:
             self._spend(error.cost)

@@ -3,8 +3,6 @@
 Older API fields accept any unambiguous form. Newer ones are validated with `canonical=True`, and
 require the canonical form. Stored values may predate these rules, so `parse` is lenient.
 
-A function that returns `Causes` yields the validation errors of `text`, for the path `field`.
-
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go, as of 1.36, and
 ValidateEndpointIP of pkg/apis/core/validation/validation.go.
 """

@@ -1,7 +1,6 @@
 """Validation of the certificate chain and the times in an issued PodCertificateRequest.
 
-The leaf is the first certificate of the chain, the one that was issued to the pod. The validators
-yield `Causes`, which are field errors.
+The leaf is the first certificate of the chain, the one that was issued to the pod.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go.
 """

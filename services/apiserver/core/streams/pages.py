@@ -1,7 +1,6 @@
 """Rewrites HTML responses of the proxy subresource, compressed or not.
 
-`Links` finds the URLs in a stream of HTML, and replaces each with `rewrite(url)`. This module
-decompresses the body before that, and compresses the result again. It does no I/O.
+This module decompresses a body for `links`, and compresses the result again.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (rewriteResponse).
 """

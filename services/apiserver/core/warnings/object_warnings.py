@@ -3,9 +3,6 @@
 `_RULES`, near the end, maps each resource to the function that yields its warnings. Updates repeat
 them only in the cases that `of_write` describes.
 
-`trees.indexed` returns each item of a list with its field path, such as `spec.ports[0]`; its third
-argument is a prefix for these paths.
-
 Source: Kubernetes WarningsOnCreate and WarningsOnUpdate of the strategies, pkg/api/service and
 pkg/api/persistentvolume.
 """

@@ -1,8 +1,6 @@
 """API warnings for pods and pod templates.
 
-Each warning starts with a field path. `trees.indexed(spec, "volumes", "spec.")` returns the items
-of a list with their paths: `("spec.volumes[0]", volume)`. REQUIRED and PREFERRED are the affinity
-fields whose names end in `DuringSchedulingIgnoredDuringExecution`.
+Each warning starts with a field path.
 
 Source: Kubernetes pkg/api/pod/warnings.go and pkg/api/node/util.go.
 """

@@ -113,7 +113,7 @@ class Entry:
         if encoded is None:
             encoded = make(self.raw)
             if encoded is not self.raw:
-                encoded = trimmed(encoded)  # a copy without the encoder's spare capacity
+                encoded = trimmed(encoded)
             forms[name] = encoded
         return encoded
 

@@ -1,7 +1,7 @@
 """A resource's objects in key order, in segments from which list responses are joined.
 
-An `Entry` is one cached object, and an `Encoding` turns it into JSON or protobuf. A `Segment` is a
-run of entries, `Ordered` is a read-only sequence of segments, and `Segments` adds writes to that.
+A `Segment` is a run of entries, `Ordered` is a read-only sequence of segments, and `Segments` adds
+writes to that.
 
 A segment is immutable, so a write replaces it. A list response that is in progress therefore keeps
 a consistent view. Each segment is compressed (deflated) once, and all responses reuse the result.

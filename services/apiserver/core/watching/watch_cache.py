@@ -1,14 +1,6 @@
 """The watch cache of one resource: current objects and recent events, for lists and watches.
 
-Pure: a single writer applies the store's changes in order, and everything else reads. An object's
-JSON is built once per change and shared by all lists and watchers.
-
-An `Entry` is one cached object. Entries are kept in key order, in *segments*: groups of consecutive
-entries, each of which caches its encoding for lists. An entry caches its own encodings too, and
-`bare()` returns a copy without them.
-
-The history's `floor` is the oldest revision from which a watch can start. The histories of all
-resources share a memory limit, the `Budget`.
+Pure: a single writer applies the store's changes in order, and everything else reads.
 
 A watch is *cut* to end it at once, or *finished* to end it after its pending events. A *progress
 notification* tells a watch's client the current revision, without an event.
@@ -222,7 +214,6 @@ class WatchCache:
         event = Event(revision, entry, previous)
         self.history.add(event)
         delivery_by_type: dict[str, Delivery] = {}
-        # Watchers with the same selection form a group, so each selection is tested once.
         for group in self._watchers.candidates(entry, previous):
             if event_type := _event_type_for(event, group.selection):
                 delivery = delivery_by_type.get(event_type)

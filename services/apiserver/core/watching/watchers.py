@@ -1,7 +1,6 @@
 """The watchers of one resource, indexed so that an event visits only those it may match.
 
-A `Selection` says which objects a watcher wants. Watchers with equal selections form a group, so
-each event is matched once per group.
+Watchers with equal selections form a group, so each event is matched once per group.
 
 A selection that requires one value of a field has a "pin", such as ("spec.nodeName", "node-1") for
 a node agent's watch of its pods. Groups with a pin are indexed by it.

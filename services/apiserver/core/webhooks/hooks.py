@@ -57,8 +57,7 @@ class Hook:
 class Hooks(HookIndex[Hook]):
     """All mutating or all validating webhooks, ordered by configuration name and position.
 
-    The base class finds the webhooks that match a request. `is_exempt` tells it which resources
-    bypass admission, so that a broken configuration can be fixed.
+    Some resources bypass admission, so that a broken configuration can be fixed.
     """
 
     def __init__(self, configurations: Iterable[Json]) -> None:
@@ -74,7 +73,7 @@ class Hooks(HookIndex[Hook]):
                 index=index,
                 config=webhook,
                 matcher=Matcher(webhook),
-                is_static=STATIC in configuration,  # a key that marks objects from manifest files
+                is_static=STATIC in configuration,
             )
             for index, (configuration, webhook) in enumerate(webhooks)
         ]

@@ -1,7 +1,6 @@
 """Parses the reviews that webhooks return.
 
-The tables list the fields that we read, each with its type: `[str]` is a list of strings, and
-`{str: str}` a map. `unmarshal` checks a document against such a table, as Go's JSON decoder would.
+The tables list the fields that we read, for `unmarshal`.
 """
 
 from typing import Any, Final

@@ -31,7 +31,7 @@ def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> l
         last_applied = json.loads(trees.annotations_of(live).get(well_known.LAST_APPLIED) or "")
         if last_applied.get("apiVersion") != live.get("apiVersion"):
             return conflicts
-        shape = of_type(type_)  # the schema, in the form that server-side apply works with
+        shape = of_type(type_)
         comparison = apply.compare(shape, last_applied, live)
         unchanged = fieldsets.difference(apply.fields_of(shape, last_applied), comparison.changed)
     except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind

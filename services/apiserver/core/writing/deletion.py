@@ -7,10 +7,6 @@ policy becomes a finalizer, on which the garbage collector acts.
 For example, a ConfigMap without finalizers gives `Remove`. A running pod gives `Mark`, and the same
 request again gives `Keep`.
 
-A `Strategy` holds the rules of one kind. Its `graceful_delete` returns the grace period in seconds,
-`mark_deleted` makes the kind's own changes to a newly marked object, and `blocks_removal` tells
-whether something other than `metadata.finalizers` still holds the object.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.
 """

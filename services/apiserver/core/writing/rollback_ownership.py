@@ -11,13 +11,6 @@ user's next release, also without DEBUG, must remove it again. How that works de
     server-side apply   `hand_over` moves DEBUG to the user's entry in managedFields
     client-side apply   `_update_last_applied` adds it to the last-applied annotation
     Helm 3              `without_unnamed` removes it when Helm's patch arrives
-
-Field sets are in the FieldsV1 form of managedFields. Each key is a *step*: `f:NAME` for a member,
-or `k:JSON` for the list item with those keys. LEAF is the value of a step with nothing below it.
-
-A `Shape` is the part of a schema that tells how a value is merged. An ATOMIC value is replaced as a
-whole. `shape.items` is the shape of a list's items, and `shape.at(name)` is that of a member.
-`steps(shape, items)` pairs each item of a list with its step.
 """
 
 import json

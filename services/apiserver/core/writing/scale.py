@@ -3,11 +3,8 @@
 A Scale is never stored. `view` derives it from its workload, and `apply` writes it back.
 `with_managers` and `parent_managers` do the same for the managedFields of the replica count.
 
-Throughout, `obj` is the workload, also called the Scale's *parent*, and `served` is its resource
-type. A custom resource keeps its replica counts and selector at the `Paths` that its CRD declares.
-
-`entries` converts managedFields to and from `Managers`, a dictionary from each field manager to
-what it owns (`Owned`: a field set and a time).
+Throughout, `obj` is the workload, also called the Scale's *parent*. A custom resource keeps its
+replica counts and selector at the `Paths` that its CRD declares.
 """
 
 from dataclasses import replace

@@ -43,5 +43,4 @@ class ValidatedSpecs:
         """Record a spec as valid."""
         if key is not None and key not in self._keys:
             strategy, raw = key
-            # `trimmed` copies the bytes, because orjson's output holds much unused memory.
             self._keys.put((strategy, trimmed(raw)), None)

@@ -1,7 +1,4 @@
-"""Runs all validation of one write: structure, metadata and the kind's own rules.
-
-A `Strategy` holds one kind's own rules, and a `Cause` is one field error.
-"""
+"""Runs all validation of one write: structure, metadata and the kind's own rules."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace

@@ -1,7 +1,7 @@
 """Converts objects between their storage version and their served version.
 
 Each function delegates to the module `kind` for a custom resource, and to the module `convert` for
-a built-in one. `served` is the resource in the version that the client has asked for.
+a built-in one.
 """
 
 import orjson
@@ -75,7 +75,6 @@ def json_of(entry: Entry, served: ResourceType) -> bytes:
         return kind.json_of(entry, served)
     if is_as_stored(served):
         return entry.raw
-    # `form` converts the entry's JSON once, and caches the result under the given key.
     return entry.form(served.resource.api_version, lambda raw: written(raw, served))
 
 

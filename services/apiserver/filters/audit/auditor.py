@@ -5,8 +5,7 @@ other methods add to it as the request proceeds, and do nothing if there is none
 written to the backends at each stage: RequestReceived, ResponseStarted and ResponseComplete.
 
 The policy gives each event a level, and the levels are ordered: from `REQUEST_LEVEL` on, the
-request body is logged, and at `RESPONSE_LEVEL` the response body too. An `Access` holds the
-request's authorization attributes (verb, resource, name).
+request body is logged, and at `RESPONSE_LEVEL` the response body too.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """

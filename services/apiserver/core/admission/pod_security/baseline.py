@@ -1,13 +1,5 @@
 """The checks of the Pod Security level `baseline`.
 
-Each check takes a pod's metadata and spec, and returns None or a violation, which is a
-`Finding(reason, detail)`. A suffix such as `_27` marks the variant that applies from Kubernetes
-1.27 on; the caller picks the variant for the policy's version.
-
-The module `parts` has the shared helpers. `security_setting` reads a field of a pod's or a
-container's securityContext. `format_names` returns text such as `containers "a", "b"`, and
-`format_subjects` returns text such as `pod and container "a"`.
-
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """
 

@@ -1,7 +1,5 @@
 """Evaluates a namespace's Pod Security policy on a pod, a pod template, or existing pods.
 
-A `Policy` has a `Level`, such as `baseline:latest`, for each mode: enforce, audit and warn.
-
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/admission/admission.go.
 """
 

@@ -89,7 +89,7 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
 @memoized
 def _checks_of_level(level: Level) -> tuple[Check, ...]:
     """Return the checks of the baseline or the restricted level, in the level's version."""
-    version = level.newest  # the cluster's own minor version, such as 35 for v1.35
+    version = level.newest
     if level.version != LATEST:
         version = min(int(level.version.removeprefix("v1.")), version)
     baseline_checks = _checks_in_version(_BASELINE, version)

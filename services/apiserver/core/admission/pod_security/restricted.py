@@ -1,8 +1,5 @@
 """The checks that the Pod Security level `restricted` adds to `baseline`.
 
-Each check takes a pod's metadata and spec, and returns its violation as a `Finding`, or None.
-`parts.security_setting` reads one field of a pod's or a container's securityContext.
-
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """
 

@@ -1,8 +1,5 @@
 """Parsed admission policies and their bindings, indexed by the requests that they match.
 
-A `tree` is an object as decoded JSON. A "static" policy or binding comes from a manifest file
-instead of the API, and its tree is marked with the extra key `STATIC`.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """
 
@@ -61,7 +58,7 @@ class Hooks(HookIndex[Hook[E]]):
     ) -> None:
         """Pair the policies with their bindings. `make` compiles a policy.
 
-        A static policy, one from a manifest file, can only be bound by a static binding.
+        A static policy can only be bound by a static binding.
         """
         bound: dict[tuple[str, bool], list[Binding]] = {}  # by (policy name, is static)
         for tree in bindings:

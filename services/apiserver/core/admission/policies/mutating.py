@@ -1,9 +1,5 @@
 """A compiled MutatingAdmissionPolicy.
 
-A `Run` evaluates CEL expressions with one set of inputs and one cost budget. A `Fault` is the error
-of an expression that cannot be compiled, evaluated or applied. A `Shape` says how server-side apply
-merges a value: field by field, item by item, or, if it is ATOMIC, by replacing it whole.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """
 

@@ -1,9 +1,5 @@
 """A compiled ValidatingAdmissionPolicy.
 
-A `Run` evaluates expressions that share one cost budget. A `Fault` is an expression that could not
-be evaluated, which the policy's failurePolicy may ignore. `OutOfBudget` is a fault that ends the
-whole evaluation.
-
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """
 
