@@ -42,20 +42,22 @@ not_in_nav: adr/0*.md
 nav:
   - Home: index.md
   - Tutorial: tutorial.md
-  - Guides:
+  - User guide:
       - Setting up: [installation.md, rootless.md, unprivileged.md, in-docker.md, macos.md, troubleshooting.md, console.md]
-      - Testing: [strict.md, testing.md, node-faults.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, failover-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
-      - Applications: [development-loop.md, build.md, workloads.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
+      - Testing: [strict.md, testing.md, node-faults.md, chaos.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, failover-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
+      - Applications: [development-loop.md, build.md, workloads.md, automatic-rollback.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
       - Networking: [networking.md, ingress.md, network-policy.md]
-      - Operations: [operations.md, upgrading.md, deployment.md, runbook.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]
-  - Reference:
+      - Operations: [operations.md, upgrading.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]
+      - Several machines: [deployment.md, runbook.md, store.md]
+  - User reference:
       - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
-      - Components: [apiserver.md, store.md, nodes.md, node-autoscaling.md, runtimes.md]
-      - Compatibility: [versions.md, limits.md, differences.md, conformance.md, repository/CHANGELOG.md, repository/SECURITY.md]
-  - Design:
-      - How it works: [repository/ARCHITECTURE.md, adr/README.md, dependencies.md, performance.md, robustness.md]
-      - Changing it:
-          - repository/CONTRIBUTING.md
+      - Components: [apiserver.md, nodes.md, node-autoscaling.md, runtimes.md]
+      - Compatibility: [versions.md, limits.md, differences.md, conformance.md, dependencies.md, repository/CHANGELOG.md, repository/SECURITY.md]
+      - Measurements: [performance.md]
+  - For contributors:
+      - How it works: [repository/ARCHITECTURE.md, adr/README.md]
+      - Changing it: [repository/CONTRIBUTING.md, test-suite.md]
+      - Checklists:
           - checklists/new-resource.md
           - checklists/new-pod-field.md
           - checklists/new-reconciler.md

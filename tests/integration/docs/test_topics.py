@@ -15,6 +15,7 @@ DOCS = ROOT / "docs"
 MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)
 PAGES = (
     "apiserver",
+    "automatic-rollback",
     "crds",
     "devices",
     "ingress",
