@@ -24,10 +24,12 @@ A spec has one of four modes (`spec.Mode`):
     traced  ptrace           no          imitated (`shim/traced`)  the caller, shown as another
     plain   nothing          no          none                      the caller; for root, any user
 
-Without an image, a container runs on the host's files, less those that its spec hides.
+Without an image, a container runs on the host's files, less those that its spec hides. A traced
+container's files cannot have real owners, so theirs are *recorded* (`host/owner_keeping.py`).
 
-`shim`, `spec`, `images/unpack.py` and `layer_stack.py` run on a bare interpreter. They import only
-a little of the standard library, and modules of `pybernetes.linux` that keep to the same rule.
+`shim`, `spec`, `images/unpack.py` and `layer_stack.py` run on a *bare interpreter*
+(`python -I -S`). They import only a little of the standard library, and modules of
+`pybernetes.linux` that keep to the same rule.
 
 Of the other packages, `core` has logic without I/O, `host` has the directories, users and
 restrictions of the machine, and `builder` makes images from Dockerfiles.

@@ -1,8 +1,4 @@
-"""Attaches to a container's standard streams, through the socket of its shim.
-
-The shim is the process that starts a container and watches it. It owns the container's streams, and
-relays them to clients such as `kubectl attach`.
-"""
+"""Attaches to a container's standard streams, through the socket of its shim."""
 
 import asyncio
 from collections.abc import AsyncGenerator

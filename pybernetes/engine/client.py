@@ -1,21 +1,7 @@
 """`Engine`, with which the node agent and the builder create, start and enter containers.
 
-Each container has a shim: a small process that starts it, logs its output and outlives the caller.
-Shims are forked from one fork server, so they start quickly. This module is that server's client
-(see `shim/protocol.py`), and finds running shims by their command lines.
-
-Each request has a *verb*, which also appears in the command line of the process that serves it:
-
-    RUN       start a container, and stay as its shim
-    ENTER     run a command in a container
-    PAUSE     start a pause process, which holds a PID namespace that containers share
-    USERS     create a user namespace that containers share
-    ASSEMBLE  build the root directory of a traced container from its image's layers
-    PROBE     test whether the host allows namespaces
-    TRACE     test whether the host allows ptrace
-
-SERVE is the verb of the fork server itself. A *traced* container is emulated with ptrace, by a
-*tracer*, on a host that forbids namespaces.
+This module is the client of the fork server (see `shim/protocol.py`), and finds running shims by
+their command lines.
 """
 
 import asyncio
@@ -250,7 +236,7 @@ async def _find_shims(root: Path, verb: str) -> dict[int, Path]:
 def _create_files(container: Container, spec: Spec) -> None:
     scratch = container.path / "scratch"
     scratch.mkdir(parents=True)
-    stop_inheritance(scratch)  # of the parent directory's ACLs and group
+    stop_inheritance(scratch)
     container.write_spec(spec._replace(scratch=str(scratch)))
 
 

@@ -1,8 +1,7 @@
 """Reads and writes a container's state, all of which is in its directory.
 
 - `spec.json`: what to run
-- `state.json` and `exit.json`: the records (JSON objects) of its start and exit. They are written
-  by the *shim*, the process that starts the container and watches it
+- `state.json` and `exit.json`: the shim's records (JSON objects) of its start and exit
 - `log` and `scratch/`: its output, and the files that it writes
 """
 
@@ -67,7 +66,7 @@ class Container:
         if (self.path / EXIT_FILE).exists():
             return False
         is_same_boot = state.boot in ("", boot_id())  # early releases recorded no boot ID
-        # `state.shim` is a PID. The start time tells the shim from a later process with that PID.
+        # The start time tells the shim from a later process with its PID.
         return is_same_boot and start_time(state.shim) == state.shim_started
 
     def record_start_error(self, message: str) -> None:

@@ -18,14 +18,12 @@ GROUP = "/etc/group"
 def with_resolved_user(spec: Spec, locate: Callable[[str], str] = str) -> Spec:
     """Return a spec with its UID, GID and all of its groups as numbers. Raises StartError.
 
-    `locate` returns the path under which this process finds a file of the image. The default
-    leaves the path unchanged. `spec.strict_groups` means that the memberships in the image's
-    /etc/group are not added.
+    `locate` returns the path under which this process finds a file of the image. The default leaves
+    the path unchanged.
     """
     is_resolved = spec.uid is not None and spec.gid is not None and spec.strict_groups
     if is_resolved or not spec.layers:
         return spec
-    # `spec.user` is written as in an image's config: `name`, `uid`, `uid:gid` or `name:group`.
     wanted = spec.user if spec.uid is None else str(spec.uid)
     user_name, _, group_name = wanted.partition(":")
     user = _find_user(user_name or "0", read_passwd(locate(PASSWD)))

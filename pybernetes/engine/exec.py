@@ -1,6 +1,6 @@
 """The caller's side of a command in a running container, as for `kubectl exec` or a probe.
 
-A helper process, the shim, runs the command with our pipes or TTY, and reports its exit code.
+A shim (`shim/enter.py`) runs the command with our pipes or TTY, and reports its exit code.
 
 The session owns its descriptors, and only asks the event loop when they are ready. With
 `connect_read_pipe`, uvloop closes a descriptor twice, and so may close another thread's file.

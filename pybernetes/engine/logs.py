@@ -1,4 +1,4 @@
-"""Reads or follows a container's log, which its shim (the process that watches it) writes.
+"""Reads or follows a container's log, which its shim writes.
 
 The shim rotates a full log to `log.1`, that to `log.2`, and so on. A reader keeps its files open,
 so it misses nothing when they are rotated.

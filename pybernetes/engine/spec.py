@@ -1,8 +1,5 @@
 """The description of a container for its shim (`spec.json`), and the shim's records about it.
 
-The shim is the process that starts a container and watches it. The tracer emulates a container with
-ptrace where the host forbids namespaces.
-
 A running container outlives an upgrade, so `Spec.parse` must read what every release has written.
 """
 

@@ -1,6 +1,6 @@
 """Stops a container: the stop signal, the grace period, then SIGKILL.
 
-A container has stopped once its shim, the parent process that records its exit, is gone.
+A container has stopped once its shim is gone.
 """
 
 import asyncio

@@ -194,7 +194,7 @@ def _wait_for_child(pid: int) -> bool:
 def wait_gone(pid: int, timeout_s: float) -> bool:
     """Block until a process has exited; return False on timeout."""
     try:
-        descriptor = exit_descriptor(pid)  # becomes readable when the process exits
+        descriptor = exit_descriptor(pid)
     except ProcessLookupError:
         return True
     try:

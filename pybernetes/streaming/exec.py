@@ -1,8 +1,4 @@
-"""Relays kubectl exec and attach between a client's connection and a node agent's gRPC call.
-
-An `Opening` is the client's request to upgrade to WebSocket or SPDY, and a `Console` is the
-upgraded connection.
-"""
+"""Relays kubectl exec and attach between a client's connection and a node agent's gRPC call."""
 
 import asyncio
 from collections.abc import Sequence

@@ -6,7 +6,7 @@ per port, which carry one connection per port. Source: Kubernetes
 staging/src/k8s.io/kubelet/pkg/cri/streaming/portforward.
 
 Either way, `_relay` copies each connection between its `ClientSide` and a `Tunnel`, which leads
-through the node agent to the pod's port. `Opening` is the client's HTTP upgrade request.
+through the node agent to the pod's port.
 """
 
 import asyncio

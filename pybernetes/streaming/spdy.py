@@ -1,7 +1,6 @@
 """SPDY/3.1 over any byte stream, with streams that are read and written independently.
 
-`Connection` is the protocol's state machine, and does no I/O: its `send`, `reply` and `reset` only
-queue frames. `SpdySession.flush` writes them to the `Pipe`, which is the underlying byte stream.
+`Connection` only queues frames, and `SpdySession.flush` writes them to the `Pipe`.
 """
 
 import asyncio

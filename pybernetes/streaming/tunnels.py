@@ -69,7 +69,7 @@ async def tunnel(
     agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ForwardStart
 ) -> AsyncGenerator[Tunnel, None]:
     """Open a tunnel for the block. Raises AioRpcError or ApiError if the agent cannot connect."""
-    # CALL_S is so long that it never expires in practice. The call is cancelled below.
+    # There is in effect no deadline: the call is cancelled below.
     call: Any = agent.Forward(timeout=CALL_S)
     try:
         async with asyncio.timeout(CONNECT_S):

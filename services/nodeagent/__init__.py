@@ -20,8 +20,8 @@ To follow a pod, start at `pods/worker.py`. Each of its syncs observes the runti
 `core/pods/decide.py` for a plan, performs the plan's steps, and reports the pod's status.
 
 Three terms are used throughout. A *run* is one execution of a container: each restart is a new run,
-with the next *attempt* number. The *release* is the version of Kubernetes that the cluster
-emulates. In docstrings, "Differs:" marks a deviation from the kubelet.
+with the next *attempt* number. A pod's *references* are the API objects that its spec names, such
+as ConfigMaps. The *release* is the version of Kubernetes that the cluster emulates.
 
 The process runtime stores images and runs containers with `pybernetes.engine` (ADR 23). The
 preparation of a ResourceClaim is recorded on disk before its DRA driver is called.

@@ -2,15 +2,6 @@
 
 `start` is called by `__main__`, and by programs that embed an agent. Parts that need each other are
 first built, and then connected by assigning callbacks.
-
-The parts whose names do not explain them:
-
-- `Freezer` pauses the pods that have a PVC, while `pybernetes save` reads their volumes.
-- `Sources` watches the ConfigMaps and Secrets that pods refer to.
-- `PolicyGate` delays a new pod until its NetworkPolicies are in force.
-- `PodActions` has the operations on a pod's sandbox and containers, and the parts that they need.
-- `Progress` reports the agent's pending work, for clients that wait until the cluster is idle.
-- An `Extension` is what an embedding program, such as `pybernetes kind`, adds to the agent.
 """
 
 import asyncio
@@ -141,13 +132,11 @@ async def start(
     _connect_faults(faults, pod_parts)
 
     await runtime.start(manager.on_change)
-    # `enforce_size` limits the cgroup of all pods; its annotation says what it cannot enforce.
     annotations = {**shared.credentials.annotations(), **await enforce_size(shared.groups, runtime)}
     server = RpcServer(config.listen, shared.credentials.serving)
     serve_progress(client.progress, server)
     statistics = _build_statistics(shared, manager)
     evictions = _build_evictions(shared, statistics, manager)
-    # The manager calls `host` for the state of the node when it admits a pod.
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await serve(
         settings=shared.settings,
@@ -203,7 +192,7 @@ async def _open_shared(
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)
-    settings = read_settings(config.config, strict=config.strict)  # the KubeletConfiguration
+    settings = read_settings(config.config, strict=config.strict)
     config = with_file_settings(config, settings)
 
     groups = open_groups(config, settings)
@@ -431,7 +420,7 @@ def _connect_heartbeat(
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
     actions.volumes.staging.on_use_changed = heartbeat.poke
     heartbeat.on_node = refresh_tokens
-    tokens.on_refreshed = heartbeat.poke  # `poke` asks for an immediate update of the Node's status
+    tokens.on_refreshed = heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
     heartbeat.on_registered = manager.resync_static
     heartbeat.devices = devices.plugins.counts

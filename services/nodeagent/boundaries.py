@@ -89,7 +89,7 @@ def contain_errors(
         is_cancelled = task.cancelling() > earlier_cancellations
         if is_cancelled and isinstance(error, asyncio.CancelledError):
             raise
-        causes = leaves(error)  # flattens exception groups
+        causes = leaves(error)
         to_reraise = next((cause for cause in causes if isinstance(cause, passing)), None)
         if to_reraise is not None and not is_cancelled:
             raise to_reraise from to_reraise.__cause__  # without its group, but with its own cause

@@ -14,4 +14,7 @@ which `layering.py` makes a layer:
 A step's key in the cache (`cache.py`) is a hash of the layers below it, its arguments and the
 content of the files that it reads. A cached layer is never stale, because a layer's name always
 refers to the same content, and files are compared by content, not by modification time.
+
+A step's *origins* are the stages and images that it names with --from. An empty origin is the build
+context.
 """

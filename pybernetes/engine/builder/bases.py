@@ -8,10 +8,8 @@
 
 The image's layers are locked until the build ends, so that no prune removes them.
 
-A file's user and group are either *real*, as set by chown, or *recorded* in an extended attribute.
-That depends on the privileges of the process that unpacked the layer. A layer is *outdated* if it
-was unpacked differently than this build would do it. Its image is then copied or pulled again, if
-that is possible.
+A layer is *outdated* if it keeps its files' owners in another way than this build would (see
+`UnpackingStore`). Its image is then copied or pulled again, if that is possible.
 """
 
 import platform
@@ -143,7 +141,7 @@ class BaseImages:
         except DamagedImage:
             return False
         if is_complete:
-            self._store.use(image)  # updates the time of last use
+            self._store.use(image)
         return is_complete
 
     async def _import(

@@ -33,7 +33,7 @@ async def build(
     """
     cache = BuildCache(store.layers)
     with ExitStack() as layer_locks:
-        await layers.ensure_empty(store, layer_locks)  # the empty layer, for images that have none
+        await layers.ensure_empty(store, layer_locks)  # for images without layers
         engine = Engine(cache.path)
         workspace = Workspace(
             request=request,

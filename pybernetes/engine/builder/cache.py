@@ -4,11 +4,9 @@
 - `images/`, `names/`: the records of base images, which an image `Store` manages
 - `mounts/`: the directories of `RUN --mount=type=cache`
 
-The layer store holds the unpacked image layers that clusters and builds share.
-
-A step is a Dockerfile instruction that produces a layer. A step's record names that layer, but does
-not keep the layer store from evicting it when it is among the least recently used. A record without
-its layer is simply a cache miss, so no crash can damage the cache.
+A step's record names its layer, but does not keep the layer store from evicting it when it is among
+the least recently used. A record without its layer is simply a cache miss, so no crash can damage
+the cache.
 """
 
 import hashlib
@@ -109,7 +107,7 @@ class BuildCache:
         locks.callback(os.close, lock)
         with suppress(FileNotFoundError):  # another build has just trimmed the records
             os.utime(path)
-        self.layers.use(step.layer)  # updates the layer's time of last use
+        self.layers.use(step.layer)
         is_intact = self.layers.check(step.layer, lock)
         return step if is_intact else None
 

@@ -1,8 +1,8 @@
 """Turns the files that a Dockerfile's RUN step has left in its container into an image layer.
 
 If the container ran in namespaces, these files are the overlay's upper directory, which has only
-the changes. Where the host forbids namespaces, the "tracer" emulates a container with ptrace. Its
-files are a full copy of the image, so they are compared with the image.
+the changes. A traced container's files are a full copy of the image, so they are compared with the
+image.
 
 In both cases the engine has created mount points, which do not belong in the layer.
 """
@@ -101,8 +101,8 @@ def _remove_unchanged(root: str, image: FileTree, directory: str) -> None:
 def _is_same_directory(copy_path: str, copy_status: os.stat_result, original_path: str) -> bool:
     """Return whether a directory still has the owner and mode of the image's original.
 
-    The tracer keeps a file's emulated owner in an xattr, the "ownership record", and copies no
-    other xattr of a directory. It always adds the owner's rwx bits to the copy.
+    The tracer copies no xattr of a directory but its ownership record. It always adds the owner's
+    rwx bits to the copy.
     """
     original_mode = os.lstat(original_path).st_mode
     record = ownership_records.read(copy_path, copy_status.st_mode)

@@ -1,7 +1,7 @@
 """Resolves the owner of the files that a Dockerfile step creates to a UID and a GID.
 
-For COPY and ADD, the owner comes from --chown. WORKDIR is represented as a `Copy` step too, whose
-owner is the current USER. Source: Dockerfile reference.
+For COPY and ADD, the owner comes from --chown. For WORKDIR, it is the current USER. Source:
+Dockerfile reference.
 """
 
 from collections.abc import Callable

@@ -6,9 +6,8 @@
     an archive, for ADD     its content
     a URL, a here-document  a new file
 
-The `origin` is the tree of files that is copied from: the build context, or another stage or image.
-Nothing is written here: each file is yielded as a `Member` of the layer's tar archive. A
-`Placement` knows the image so far, and gives each file its path, owner and mode.
+Nothing is written here: each file is read from the step's `origin`, placed by a `Placement`, and
+yielded as a `Member` of the layer's tar archive.
 
 Source: Dockerfile reference; the behaviour of BuildKit.
 """
@@ -78,8 +77,7 @@ class _Copier:
             yield from self._add_new_file(name, header, io.BytesIO(os.fsencode(text)))
 
     def _copy_source(self, source: str) -> Iterator[Member]:
-        # A wildcard may match nothing, but the directories before it must exist. `require` raises
-        # ValueError for a missing path.
+        # A wildcard may match nothing, but the directories before it must exist.
         literal_names = takewhile(lambda name: not has_wildcard(name), source.split("/"))
         selection.require(self._origin, clean_path("/".join(literal_names)))
         if self._step.keeps_parents:

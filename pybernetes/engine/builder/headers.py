@@ -1,7 +1,6 @@
 """Builds tar headers for the files that a Dockerfile's COPY, ADD or WORKDIR puts into a layer.
 
-The headers have no path; the caller sets it. A build without namespaces cannot change the real
-owners of files, so it keeps each file's owner in an extended attribute, the file's "record".
+The headers have no path; the caller sets it.
 """
 
 import os

@@ -1,13 +1,8 @@
 """Finds the layer of an image build's next step in the cache, or makes it by performing the step.
 
-A step is a Dockerfile instruction that changes files: COPY, ADD, WORKDIR or RUN. Its "origins" are
-the stages and images that it names with --from; an empty origin means the build context. COPY, ADD
-and WORKDIR are all represented by `Copy`.
-
 A step that reads the context reads it twice: once for the digest that is looked up, and after a
 miss once more for the layer. The user may edit a file in between, so the layer is stored under the
-digest of the second pass. Each pass is a `LayerTar`: a stream of the files as a tar archive, whose
-`digest` is known once its `pieces()` have been read.
+digest of the second pass.
 """
 
 import os
@@ -128,7 +123,6 @@ class _LayerMaker:
                 tar = new_tar()
                 layer = await self._store_tar(tar.pieces())
                 self._cache.add_step(self._cache_key(tar.digest), layer)
-        # Warn if a file's UID or GID is above the range that this user can give to files.
         warn_of_lost_ids(tar.highest_ids, self._store.owners, self._workspace.progress)
         return layer
 
@@ -153,7 +147,7 @@ class _LayerMaker:
         tars = {mount: self._tar_of_bind(mount) for mount in binds}
         with (
             self._store.layers.temporary() as (directory, lock),
-            fit_for_overlay(directory, self._workspace.mode),  # mounts a tmpfs there if necessary
+            fit_for_overlay(directory, self._workspace.mode),
         ):
             bind_copies = await self._unpack_binds(tars, directory, lock)
             changes_directory = await run_step(
@@ -194,10 +188,7 @@ class _LayerMaker:
     # --- the cache ----------------------------------------------------------------------------
 
     def _cache_key(self, *parts: object) -> str:
-        """Return a cache key for `parts` on top of the layers below.
-
-        `layer_kind` tells apart the ways in which a store can record the owners of files.
-        """
+        """Return a cache key for `parts` on top of the layers below."""
         return cache_key(KEY_VERSION, layer_kind(self._store), self._below.layers, *parts)
 
     async def _find_cached(self, key: str) -> CachedStep | None:

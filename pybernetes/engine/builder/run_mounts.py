@@ -1,7 +1,7 @@
 """Creates the files and directories of the host that a RUN's container mounts.
 
-These are /etc/hosts, /etc/resolv.conf, and the sources of `RUN --mount`. Where the host forbids
-namespaces, a tracer emulates the container with ptrace, and nothing is really mounted.
+These are /etc/hosts, /etc/resolv.conf, and the sources of `RUN --mount`. Under the tracer, nothing
+is really mounted.
 """
 
 import asyncio
@@ -73,7 +73,7 @@ class MountSources:
         path.mkdir()
         if not self._workspace.mode.is_traced:
             options = f"size={size}" if size else ""
-            flags = mounting.MS.INERT  # nosuid, nodev and noexec
+            flags = mounting.MS.INERT
             mounting.mount("tmpfs", path, "tmpfs", flags, options)
             self._cleanup.callback(mounting.unmount, path)
         elif size:
@@ -137,6 +137,5 @@ class MountSources:
             file_type = stat.S_IFMT(path.stat().st_mode)
             ownership_records.write(path, Ownership(uid, gid, file_type | mode))
         else:
-            # An ID beyond the user namespace's range becomes the highest one in it.
             os.chown(path, user_namespace.nearest_uid(uid), user_namespace.nearest_gid(gid))
             path.chmod(mode)

@@ -1,8 +1,6 @@
 """Runs the command of a RUN instruction in a container, and leaves its changes as a layer.
 
-The container's root is an overlay, whose upper directory gets the changes. Where the host forbids
-namespaces (`mode.is_traced`), a tracer emulates the container with ptrace, on a full copy of the
-image.
+`changes.py` says where those changes are found.
 """
 
 import asyncio
@@ -96,7 +94,6 @@ async def run_step(
     """
     mode = workspace.mode
     image = image_tree(layers, workspace.store.owners)
-    # `traced_because` is the host restriction that makes the tracer necessary, if any.
     if restriction := workspace.store.owners.traced_because:
         workspace.progress.show_once(
             f"warning: RUN is not isolated from your files, because {restriction.cause}"
@@ -121,7 +118,6 @@ async def run_step(
             inside_userns=mode.is_rootless,
             capabilities=DOCKER_CAPABILITIES,
         )
-        # `finish` defers a cancellation until its operation is complete.
         container = await finish(workspace.engine.create(directory / "container", container_spec))
         try:
             await finish(workspace.engine.start(container))
@@ -130,7 +126,6 @@ async def run_step(
             await finish(stop(container, grace_s=0))
     _require_success(container)
     changes_directory = container.path / "scratch" / ("root" if mode.is_traced else "upper")
-    # Delete everything from that directory that the command has not changed.
     await in_thread(
         reduce_to_layer,
         changes_directory,
@@ -160,7 +155,7 @@ async def _show_output_until_exit(container: Container, progress: Progress) -> N
                 progress.show(text.rpartition("\r")[2])  # the last state of a progress bar
             if running is None:
                 return
-            # The shim is the process that supervises the container, and exits after it.
+            # The shim exits after the container.
             with suppress(TimeoutError):
                 await asyncio.wait_for(wait_until_gone(running.shim), POLL_S)
 

@@ -1,9 +1,5 @@
 """Builds the stages of a Dockerfile that its target needs, each once and one after the other.
 
-A "step" is an instruction that may change files, such as RUN or COPY. Its "origins" are the stages
-and images that it names with --from. `Settings` are the state of a stage apart from its files: the
-variables and the image configuration. A `StageImage` has both the settings and the layers.
-
 A stage is built in four passes, so that a mistake is reported before a slow step runs, and so that
 the output of its steps stays together:
 

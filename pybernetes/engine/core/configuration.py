@@ -29,7 +29,6 @@ class Configuration:
 
 def configuration(document: Any) -> Configuration:
     """Parse an image config; missing or malformed fields count as unset."""
-    # `fields` puts the keys in lower case, because Go matches them in any case.
     config = fields(fields(document).get("config"))
     volumes = config.get("volumes")
     return Configuration(

@@ -100,8 +100,7 @@ def _rate_platform(platform: Mapping[str, Any], machine: str) -> _Fit | None:
     """Rate an image's platform; None if the machine cannot run the image."""
     if not platform:  # such an image suits every machine, as a last resort
         return _Fit(has_platform=False, variant="")
-    # `normalise` returns OCI's names, such as ("amd64", "") for `x86_64`. A machine also runs the
-    # images for older variants of its architecture.
+    # A machine also runs the images for older variants of its architecture.
     machine_architecture, machine_variant = normalise(machine)
     architecture, variant = normalise(
         str(platform.get("architecture")), str(platform.get("variant", ""))

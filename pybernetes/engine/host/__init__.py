@@ -7,7 +7,7 @@ What this process may do:
 
 Who owns a container's files:
 
-- `owner_keeping`: whether owners are real, or only recorded for containers emulated with ptrace
+- `owner_keeping`: whether owners are real, or only recorded for traced containers
 - `volume_owners` and `recorded_volumes`: which of the two a PV has, and conversion between them
 
 Work on directories:

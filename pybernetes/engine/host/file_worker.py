@@ -105,8 +105,6 @@ def main(*arguments: str) -> None:
                 new_owner = Ids(int(new_uid), int(new_gid))
                 volume_owners.convert(Path(path), old_owner, new_owner)
             case ("realize", path, uid, gid):
-                # Make the owners that are recorded in xattrs the files' real owners. `uid` and
-                # `gid` are the highest usable IDs, and replace any higher ones.
                 recorded_volumes.realize(Path(path), Ids(int(uid), int(gid)))
             case ("remove", path):
                 remove_tree(path)

@@ -1,14 +1,11 @@
 """How a program keeps the owners of the files of images and volumes: for real, or as records.
 
-A container with namespaces sees the real owners. Where the host forbids namespaces, a tracer
-emulates the container with ptrace. Then one user owns every file, and the container sees the owners
-that are recorded in extended attributes (`linux.ownership_records`).
+A container with namespaces sees the real owners. The tracer cannot chown, so one user owns every
+file, and a traced container sees the owners that are recorded in extended attributes
+(`linux.ownership_records`).
 
 A program calls `detect_owner_keeping` once, at its start, and passes the result on. So a node
 agent's containers agree with its files until it restarts, even if the host's settings change.
-
-`restrictions.restriction(network=False)` returns what forbids a container's namespaces on this
-host, or None. It does not test network namespaces.
 """
 
 import os

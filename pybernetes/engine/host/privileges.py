@@ -1,7 +1,6 @@
 """Checks what this process may do as root.
 
-UID 0 is not enough: in an unprivileged container, it lacks the capabilities. `is_inside` says that
-the process is root only in the user namespace of a rootless cluster.
+UID 0 is not enough: in an unprivileged container, it lacks the capabilities.
 """
 
 import os

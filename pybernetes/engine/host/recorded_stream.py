@@ -1,11 +1,7 @@
 """Converts the file headers of a `tree_stream` between recorded owners and real ones.
 
-A tree stream is a sequence of directory trees: the header and then the content of each file, depth
-first. A header of depth 0 starts a tree.
-
-Where the host forbids namespaces, a tracer emulates containers with ptrace. One user then owns all
-files, and each file's "record", an extended attribute, has the owner and mode that the container
-sees. Archives get those values as if they were real, and unpacking turns them into records again.
+Archives get a file's recorded owner and mode as if they were real, and unpacking turns them into
+records again.
 """
 
 import os

@@ -1,11 +1,7 @@
 """Tracks the PVs whose files have recorded owners, and converts those to real owners.
 
-Where the host forbids namespaces, a tracer emulates containers with ptrace. It cannot chown, so it
-stores each file's owner in a "record", an extended attribute. If the node later gets namespaces,
-the records are "realized": applied with chown and chmod, and removed.
-
-A record is the attribute `STAT`, with the text `uid:gid:mode`. A file's capabilities are recorded
-in a second attribute. The names of both start with `PREFIX`.
+If a traced node later gets namespaces, the records (see `owner_keeping`) are *realized*: applied
+with chown and chmod, and removed.
 
 A container with namespaces could forge a record, as it can write any `user` attribute. So records
 are trusted only in a "marked" PV, which has a marker file outside its directory. A PV is realized
@@ -50,7 +46,7 @@ def mark(volume: Path) -> None:
 
 def adapt(volume: Path, owners: OwnerKeeping) -> None:
     """Prepare a provisioned PV for this node's containers; this may be slow. Raises OSError."""
-    if owners.are_recorded:  # this node's containers run under the tracer
+    if owners.are_recorded:
         _prepare_for_tracer(volume)
     elif marker(volume).exists():
         # Run `realize` as root, with the highest IDs that this node can give to a file.

@@ -1,7 +1,4 @@
-"""Identifies the host restriction that prevents creating container namespaces.
-
-A `Restriction` is a cause and its fix, which `up`, `doctor` and pod events show to the user.
-"""
+"""Identifies the host restriction that prevents creating container namespaces."""
 
 import os
 from typing import Final

@@ -1,7 +1,6 @@
-"""Reads directory trees as a stream of `FileHeader` and `FileChunk` items.
+"""Reads directory trees as a `tree_stream`.
 
-The stream has a header for each file, followed by its content. It is used to copy and to pack
-volumes and layers.
+The stream is used to copy and to pack volumes and layers.
 
 Containers may change a tree while it is read. Each entry is therefore opened once, relative to its
 directory and without following a symlink, and is then used only through that descriptor.

@@ -1,6 +1,8 @@
 """Directory trees as a stream of items: a header for each file, followed by its content.
 
-A directory's content is the items of its entries, and a regular file's is its chunks.
+A directory's content is the items of its entries, and a regular file's is its chunks. So the order
+is depth first, and a header of depth 0 starts a tree. For example, "a/b.txt" arrives as the name
+"a" at depth 0, then "b.txt" at depth 1.
 
 Saved clusters store the items as MessagePack arrays, so their tags and the order of their fields
 must not change.

@@ -1,7 +1,4 @@
-"""Recreates a directory tree from a stream of items, much as tar extracts an archive.
-
-The stream has a `FileHeader` for each entry, in depth-first order, followed by the `FileChunk`s of
-its content. For example, "a/b.txt" arrives as the name "a" at depth 0, then "b.txt" at depth 1.
+"""Recreates a directory tree from a `tree_stream`, much as tar extracts an archive.
 
 A header has a depth and a name instead of a path, and writing it never replaces an entry. So no
 stream can reach outside the directory that it is written to.

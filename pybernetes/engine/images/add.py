@@ -31,8 +31,7 @@ async def add_image(
     diff_ids = manifests.diff_ids(config, len(manifest.layers))
     await in_thread(store.open)  # recreates directories that the user may have deleted
     with ExitStack() as locks:
-        # `ensure` unpacks the missing layers, and adds a lock on each layer to `locks`. Until the
-        # image has a name, only these locks protect its layers from removal.
+        # Until the image has a name, only the locks protect its layers from removal.
         layers = await ensure(store, manifest.layers, diff_ids, content, locks)
         image = StoredImage(
             id=manifest.config.digest,

@@ -122,7 +122,6 @@ class Archive:
 
     def _oci_image(self, document: Any, names: tuple[str, ...]) -> ArchivedImage:
         """Follow indexes, which may list other indexes, to the image for this machine."""
-        # `choose` returns None once the document is an image's manifest and not an index.
         while platform_manifest := manifests.choose(document, self._machine):
             document = self._read_json(_blob_path(platform_manifest.digest))
         manifest = manifests.parse(document)

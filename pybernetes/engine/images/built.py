@@ -1,7 +1,6 @@
 """Records the images from `pybernetes build`, so that `pybernetes load` finds them by name.
 
-A `LayerStore` holds unpacked layers. It is either shared by all clusters of a user, or private to
-one. A `Store` holds image records, which refer to such layers. Two stores record built images:
+Two `Store`s record built images:
 
 - The *user images* were built without a cluster. Their layers stay until the user removes them,
   and a Dockerfile's FROM finds them. Only the shared layer store has these.
@@ -81,7 +80,7 @@ def add_for_cluster(
     if user_image_names:
         add_for_user(layers, image, user_image_names)
     store = cluster_builds(layers)
-    store.forget_incomplete()  # drops the records whose layers are gone
+    store.forget_incomplete()
     newest_first = sorted(store.images(), key=attrgetter("used_at"), reverse=True)
     # Forget the least recently used images, leaving room for the new one.
     for entry in newest_first[CLUSTER_BUILDS_MAX - 1 :]:

@@ -1,11 +1,6 @@
 """Creates the files of a layer from its tar members. It runs in the process of `unpack.py`.
 
-For containers that run without namespaces, under ptrace, owners are "recorded": they are stored in
-extended attributes, not set with chown.
-
-A *whiteout* is a member that hides files of the lower layers, and an *opaque* directory hides all
-that they have in it. An *implied* directory is one that occurs in a member's path, but has no
-member of its own.
+It also creates and reports the `implied_directories`.
 
 A member's path may try to escape through `..` or through a symlink that an earlier member has
 created. So its directories are resolved inside the layer, and its last name is never followed. A
@@ -66,7 +61,7 @@ class Extractor:
     def extract(self, *, records_owners: bool) -> list[str]:
         """Extract all members, and return the implied directories. Raises LayerError."""
         if records_owners:
-            # Try it on the root: `write` returns False if the file system cannot store records.
+            # Try it on the root, since not every file system can store records.
             self._records_owners = ownership_records.write(self._root or "/", IMPLIED_OWNERSHIP)
         for member in self._reader.members():
             try:

@@ -49,6 +49,5 @@ def _copy_metadata(source: int, target: int, owners: OwnerKeeping) -> None:
     with suppress(PermissionError):  # without root, changing the owner may be impossible
         os.fchown(target, info.st_uid, info.st_gid)
     os.fchmod(target, stat.S_IMODE(info.st_mode))
-    # On a host that forbids user namespaces, owners are recorded in extended attributes.
     if owners.are_recorded and (ownership := ownership_records.read(source, info.st_mode)):
         ownership_records.write(target, ownership)

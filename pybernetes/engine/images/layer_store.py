@@ -7,8 +7,8 @@ is any layer's name, which is the name of its directory under `layers/`.
 - `layers/CHAIN-owners/`: the same files, with their owners mapped to the user's subordinate IDs.
 - `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use.
 - `making/LAYER/`: a layer that is being unpacked or removed.
-- `seals/LAYER`: the layer's `Seal`, a digest of its files' metadata that reveals damage. Up to
-  version 0.3.0 there were no seals, and names lacked the first letter.
+- `seals/LAYER`: the layer's `Seal`. Up to version 0.3.0 there were no seals, and names lacked the
+  first letter.
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use.
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept.
 - `images/`, `names/`: more images whose layers are kept. If the store is private to one cluster,
@@ -23,9 +23,7 @@ Every process that uses a layer holds a shared lock on its directory, and remova
 exclusive lock. There are no reference counts that a crash could corrupt. A `lock` is the descriptor
 of the locked directory. An attempt to lock gives None if the lock is taken.
 
-A *record* is the JSON file of one image, which lists its layers. Root also *mirrors* a layer while
-sealing it: it sets each overlay xattr under both `trusted.` and `user.`, so that every kind of
-container sees the same files as deleted.
+A *record* is the JSON file of one image, which lists its layers.
 """
 
 import errno
@@ -68,7 +66,7 @@ CLUSTER_HASH_CHARACTERS = 32
 # A layer's first letter says who unpacked it, and so how it keeps owners and whiteouts.
 ROOT_KIND = "r"
 USER_KIND = "u"
-TRACED_KIND = "t"  # for containers that are emulated with ptrace; owners are recorded in xattrs
+TRACED_KIND = "t"  # for traced containers; owners are recorded in xattrs
 KINDS = (ROOT_KIND, USER_KIND, TRACED_KIND)
 
 

@@ -5,14 +5,12 @@ Every new layer goes through `_ensure_layer`:
 1. If the store has the layer intact, lock it and stop.
 2. Lock its staging directory. If another process has that, wait and start again.
 3. Fill the directory: from a blob, a build or another layer.
-4. Seal it (record a digest that reveals later damage) and move it into place. After a failure,
-   remove it instead.
+4. Seal it and move it into place. After a failure, remove it instead.
 
 A layer then stays locked until the caller closes `locks`, so garbage collection cannot remove it
 before an image refers to it. Lists of layer names have the topmost first.
 
-A tar may contain `tmp/file` without `tmp/`. The unpacker reports such *implied* directories, which
-then inherit their owner and mode from the layers below.
+A layer is completed only after those below it, from which its `implied_directories` inherit.
 """
 
 import asyncio
@@ -85,7 +83,6 @@ async def ensure(
     latest_task: asyncio.Task[None] | None = None
     try:
         async with TaskGroup() as group:
-            # A chain ID identifies a layer together with all the layers below it.
             for blob, diff_id, chain_id in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
                 name = store.layer_name(chain_id)
                 layer = _IncomingLayer(
@@ -126,8 +123,7 @@ async def ensure_real(
 ) -> tuple[str, ...]:
     """Copy locked layers that have recorded owners into layers with real ones; return the names.
 
-    A recorded owner is only noted in an xattr, by a user who cannot chown. The copies get names of
-    their own, because they lack devices and the owners of symlinks.
+    The copies get names of their own, because they lack devices and the owners of symlinks.
     """
     from .pack import pack_layer  # rarely needed, and slow to import
 

@@ -32,7 +32,7 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
     except ValueError as error:  # `name` is invalid
         raise ImageError(str(error)) from error
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
-    store.tidy()  # removes images that have lost their names, and unused layers
+    store.tidy()
     return names
 
 

@@ -1,13 +1,7 @@
 """Packs an unpacked layer into an OCI layer. Source: OCI image specification, layer.md.
 
-The layer is read as a *tree stream*: a `FileHeader` for each file, in depth-first order, followed
-by the `FileChunk`s of its content.
-
-Overlayfs marks a deleted file with a whiteout, and a replaced directory as opaque. Both become
-OCI's marker files.
-
-For containers without namespaces, the owner of a file is only *recorded* in an extended attribute.
-That recorded owner goes into the tar header.
+The layer is read as a `tree_stream`. The `whiteouts` of overlayfs become OCI's marker files, and
+recorded owners go into the tar headers.
 """
 
 import os

@@ -1,8 +1,6 @@
 """Pulls an image from its registry into the image store.
 
-A *login* is a set of registry credentials. The store records with each image the *keys* of the
-logins that have pulled it. `key_of` returns such a key: the login's fingerprint, or "" for an
-anonymous pull or the node's own login, which every pull may use.
+The store records with each image the keys (`key_of`) of the logins that have pulled it.
 """
 
 import time
@@ -212,7 +210,6 @@ class Puller:
         if not digest:
             return None
         stored = await in_thread(self._store.find_intact, f"{image.name}@{digest}")
-        # A layer is outdated if this process would unpack it differently.
         if stored is None or self._store.is_outdated(stored.layers[0]):
             return None
         await in_thread(self._store.tag, replace(stored, keys=(login_key,)), [str(image)])

@@ -96,8 +96,7 @@ def _scan_directory(directory_fd: int, *, mirror: bool) -> Iterator[str]:
 
 def _describe(name: str, info: os.stat_result) -> str:
     """Return the text that is hashed for one directory entry."""
-    # Always count the owner's read bit as set, because the runtime that emulates containers with
-    # ptrace sets it after sealing.
+    # Always count the owner's read bit as set, because the tracer sets it after sealing.
     mode = info.st_mode | stat.S_IRUSR
     size_and_time = ""
     if stat.S_ISREG(info.st_mode) and info.st_size:

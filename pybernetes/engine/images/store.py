@@ -4,9 +4,6 @@
 - `names/HASH.json`: maps a name to an image, with the credentials that pulled it
 - `shared`: the path of the cluster's `LayerStore`; without this file, the layers are kept here
 
-The unpacked layers are in a `LayerStore`, which several clusters may share. Whoever uses a layer
-holds a shared lock on its directory, which keeps it from being removed.
-
 An image exists only while its record and all its layers do. It stays as long as it has a name or a
 container. Every change to the records holds the exclusive lock of the `LayerStore`.
 """

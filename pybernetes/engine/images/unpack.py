@@ -1,9 +1,8 @@
 """The program that unpacks one image layer, in a process that can see only that layer.
 
 It is started with a bare interpreter, and given a directory, a size limit, and whether to record
-the files' owners for the tracer (which emulates containers on hosts without namespaces). It reads
-a tar archive, possibly compressed, from standard input. On success, it prints an `UnpackReport` as
-JSON. Otherwise it prints the error and exits with 1.
+the files' owners. It reads a tar archive, possibly compressed, from standard input. On success, it
+prints an `UnpackReport` as JSON. Otherwise it prints the error and exits with 1.
 
 A layer is untrusted. `extraction.py` keeps every path inside the directory. As a second defence,
 the program first chroots there if the host allows that, and gives up what it does not need.
@@ -96,8 +95,8 @@ def _unpack(directory: str, bytes_max: int, *, records_owners: bool) -> UnpackRe
 def _confine(directory: str) -> _Confinement:
     """Give up the files, memory, imports and capabilities that unpacking does not need."""
     is_sandboxed = is_gvisor()  # gVisor's CAP_SYS_ADMIN is of no use
-    # `succeeds` tries the chroot in a forked child. This process could not leave the new user
-    # namespace again if the chroot failed.
+    # The chroot is tried in a fork first, because this process could not leave the new user
+    # namespace again if it failed.
     if namespaces.succeeds(lambda: _chroot(directory)):
         confinement = _chroot(directory)
     else:
@@ -118,7 +117,7 @@ def _confine(directory: str) -> _Confinement:
 def _chroot(directory: str) -> _Confinement:
     """Make a directory the root, in a user namespace if that is needed. Raises OSError."""
     if os.geteuid() != 0:
-        users.enter(0, 0)  # become root of a new user namespace
+        users.enter(0, 0)
     last_ids = users.last_ids()  # while /proc is there
     os.chroot(directory)
     return _Confinement(root="", last_ids=last_ids)

@@ -38,8 +38,7 @@ async def run_unpacker(
     """Unpack a tar archive into a directory, and return its digests and size.
 
     `lock` is the descriptor of a file lock that the caller holds. The child process inherits it, so
-    no new attempt starts while the child still writes. `owners` says whether the files get their
-    real owners, or only records of them in extended attributes. Raises ImageError.
+    no new attempt starts while the child still writes. Raises ImageError.
     """
     command = _command(directory, owners)
     parent_socket, child_socket = socket.socketpair()

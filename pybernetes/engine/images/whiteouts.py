@@ -1,6 +1,6 @@
 """Marks the files of lower layers as deleted in an unpacked image layer.
 
-This module runs in an interpreter without third-party packages.
+This module runs on a bare interpreter.
 
 A whiteout hides one path. It takes the first of these forms that is possible:
 

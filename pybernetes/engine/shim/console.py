@@ -1,7 +1,5 @@
 """Copies a container's output to its log and to attached clients, and their input to its stdin.
 
-This runs in the shim, the process that has started the container and watches it.
-
 One poll loop serves all descriptors, in three phases:
 
 1. The container's first process runs.

@@ -1,7 +1,7 @@
 """Runs an extra command in a running container, for `kubectl exec` or a probe.
 
-This code runs in a shim, a small supervising process. It forks the command, which joins the
-container, and stays as the command's parent, to report its exit code and to clean up after it.
+Its shim forks the command, which joins the container, and stays as the command's parent, to report
+its exit code and to clean up after it.
 """
 
 import os
@@ -27,15 +27,15 @@ def enter(
 ) -> None:
     """Run a command, and send its exit code to the client.
 
-    `directory` holds the container's settings (`Spec`) and its PID (`Started`). The command is
-    killed when the client disconnects or the container exits.
+    `directory` is the container's. The command is killed when the client disconnects or the
+    container exits.
     """
     spec = Spec.read(directory)._replace(argv=argv, tty=tty)
     if tty:
         spec = spec._replace(env={"TERM": "xterm", **spec.env})
     container_pid = Started.read(directory).pid
     try:
-        container_exit_fd = exit_descriptor(container_pid)  # becomes readable when it exits
+        container_exit_fd = exit_descriptor(container_pid)
         isolation.prepare_to_join(spec, container_pid)
     except OSError as error:  # the container has just exited
         _write_error(streams, f"cannot enter the container: {error}")

@@ -1,8 +1,8 @@
 """Ends the processes that outlive a container's main process, where no PID namespace does that.
 
-This runs in the shim, the parent process of a container. The shim is a subreaper: its orphaned
-descendants become its children. So it finds even the processes that have left the container's
-process group, except under gVisor, which lacks that adoption.
+The shim is a subreaper: its orphaned descendants become its children. So it finds even the
+processes that have left the container's process group, except under gVisor, which lacks that
+adoption.
 """
 
 import fcntl

@@ -1,7 +1,6 @@
 """The shim's entry point: `serve ROOT`, from which all other shim processes are forked.
 
-The shim is the process that starts a container and watches it. `client.Engine` runs this file once,
-with `python -I -S`, as the fork server.
+`client.Engine` runs this file once, with `python -I -S`, as the fork server.
 """
 
 import os

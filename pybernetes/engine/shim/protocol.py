@@ -1,15 +1,12 @@
 """The requests that `client.Engine` sends to the fork server.
 
-The fork server is a long-lived process that forks a child for each request, such as the shim that
-starts and watches a container.
-
 For each request, the client passes a new socket over the server's standard input. On that socket it
 sends a length, with any descriptors, and then so many bytes with a dictionary: a verb, a directory,
 and the verb's own fields. The response is text, up to the end of the socket. The dictionary is in
 the format of `marshal`, because parsing JSON would cost each shim a tenth more memory.
 
-The constants from SERVE to ASSEMBLE are the verbs. Each process shows its verb and directory in its
-command line. After an upgrade, a later release finds running processes by them.
+Each process shows its verb and directory in its command line. After an upgrade, a later release
+finds running processes by them.
 """
 
 import struct

@@ -1,11 +1,7 @@
 """The fork server, whose forks start quickly and share their memory.
 
-Most forks become a shim: the process that starts a container or a command in it, and watches it.
-
-The client is the container engine. For each request, it passes a new socket over the *control
-socket*, which is the server's standard input. The server forks, and the fork reads the request from
-the new socket: a length, and then a verb, a directory and the verb's own fields.
-The server exits with its client; its forks do not.
+It forks once for each request (see `protocol.py`). Its standard input is called the *control
+socket*. The server exits with its client; its forks do not.
 """
 
 import ctypes
@@ -36,7 +32,7 @@ def serve() -> None:
     """Fork a child for each request, until the client closes the control socket."""
     control = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     os.chdir("/")
-    inherited.forget_shell()  # resets the signal settings and limits of the user's shell
+    inherited.forget_shell()
     prctl.set_name("pybernetes-shim")
     # What all forks need is computed here, because a fork copies each page that it touches.
     host_secrets.can_mask()  # called only to cache its result for the forks
@@ -76,9 +72,9 @@ def _handle(client: socket.socket, argv_memory: memoryview) -> None:
 def _perform(request: dict[str, Any], descriptors: list[int], client: socket.socket) -> None:
     directory = request["directory"]
     match request["verb"]:
-        case protocol.RUN:  # start a container
+        case protocol.RUN:
             run(directory, request["boot"], client)
-        case protocol.ENTER:  # run a command in a container
+        case protocol.ENTER:
             stdin, stdout, stderr = descriptors
             enter(directory, request["argv"], (stdin, stdout, stderr), client, tty=request["tty"])
         case protocol.PAUSE:
@@ -86,14 +82,14 @@ def _perform(request: dict[str, Any], descriptors: list[int], client: socket.soc
         case protocol.USERS:
             shared_namespaces.create_user_namespace(directory, first_user=request["first"])
             client.sendall(OK.encode())
-        case protocol.PROBE:  # test whether this host lets us create namespaces
+        case protocol.PROBE:
             client.sendall(b"%d" % probe(is_root=request["is_root"]))
-        case protocol.TRACE:  # test for ptrace, which emulates containers without namespaces
+        case protocol.TRACE:
             from .traced import tracer  # few hosts need it
 
             if tracer.is_allowed():
                 client.sendall(OK.encode())
-        case protocol.ASSEMBLE:  # create the root directory of such an emulated container
+        case protocol.ASSEMBLE:
             from .traced import layers
 
             layers.assemble(request["layers"], f"{directory}/scratch")

@@ -94,7 +94,7 @@ def _drop_mounts_and_privileges() -> None:
     gid = min(UNUSED_UID, last.gid)
     if users.may_set_groups():
         os.setgroups([])
-    # Replace the root with an empty tmpfs. `pivoted` unmounts the old root after its block.
+    # Replace the root with an empty tmpfs.
     namespaces.unshare(namespaces.MOUNT)
     change("/", MS.REC | MS.PRIVATE)
     mount("tmpfs", "/tmp", "tmpfs", MS.RDONLY, "size=4k")

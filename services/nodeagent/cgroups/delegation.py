@@ -1,7 +1,7 @@
 """Where a node may create cgroups: anywhere as root, or rootless in a delegated systemd scope.
 
 A scope is a cgroup that systemd manages for a group of processes. If it is delegated, its user may
-create cgroups below it. A `Restriction` tells the user what the host forbids, and how to allow it.
+create cgroups below it.
 
 This module must be quick to import, because creating the scope is the first step of
 `pybernetes up`. Source: systemd's CGROUP_DELEGATION.md.

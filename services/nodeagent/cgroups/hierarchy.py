@@ -1,9 +1,7 @@
 """A common interface to cgroup v1 and cgroup v2.
 
-A cgroup is named by its path below the hierarchy's root, such as `/kubepods/burstable/podUID`.
-`Values` are the limits that a cgroup should have. `settings_v1` and `settings_v2` translate them
-into `Setting`s, each of which is a text to write to one file of a controller. `READ_V1` and
-`READ_V2` list the files from which the usage is computed.
+A cgroup is named by its path below the hierarchy's root, such as `/kubepods/burstable/podUID`. The
+formats of its files are in `core/resources/files.py`.
 """
 
 import errno

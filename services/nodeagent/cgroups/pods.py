@@ -5,8 +5,7 @@
 `kubepods` limits all pods together to the node's *size* (--node-cpu and --node-memory) minus its
 reservations. Container cgroups are created here only for the process runtime.
 
-There is no state file: the name of each cgroup identifies its pod. `Values` are the settings to
-write to a cgroup. In them, a limit of 0 means unlimited, and None leaves the setting unchanged.
+There is no state file: the name of each cgroup identifies its pod.
 """
 
 import asyncio

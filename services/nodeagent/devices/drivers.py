@@ -1,7 +1,6 @@
 """The Dynamic Resource Allocation (DRA) drivers on this node, and the gRPC calls to them.
 
-`node/plugins.py` discovers the drivers' sockets, and calls `Drivers.connect` for each. It then
-passes all connected drivers to `Drivers.changed`, which registers them.
+`Drivers` is a `PluginHandler` of `node/plugins.py`, which discovers the drivers' sockets.
 
 A driver that is killed leaves its socket behind. It stays registered, but is not *connected*.
 

@@ -2,10 +2,8 @@
 
 A DRA driver prepares a ResourceClaim for its first pod on this node, and unprepares it after the
 last. A checkpoint on disk lists each ResourceClaim's pods, so that a restarted agent can still
-unprepare it. The devices of device plugins are delegated to `plugin_devices.py`.
-
-CDI, the Container Device Interface, gives each device a name. Spec files on the node map a name to
-*edits* of a container: device nodes, mounts and environment variables.
+unprepare it. The devices of device plugins are delegated to `plugin_devices.py`, and CDI names are
+resolved by `core/devices/cdi.py`.
 
 Source: kubelet, pkg/kubelet/cm/dra/manager.go.
 """

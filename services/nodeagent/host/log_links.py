@@ -41,7 +41,7 @@ def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Pa
 
 
 def add(link: Path, container_id: str) -> None:
-    """Prepare the links of a new run (one execution) of a container; errors are only logged.
+    """Prepare the links of a new run of a container; errors are only logged.
 
     `link` comes from `link_of`. This creates its directory and the symlink in `containers`, but not
     `link` itself, which needs the log file (see `renew`). It also removes the links of all runs but

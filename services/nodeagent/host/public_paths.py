@@ -40,8 +40,7 @@ def create_mount_point(path: Path, *, source: Path) -> None:
 def set_mode(path: Path, mode: int, owners: OwnerKeeping, *, user: int = 0) -> None:
     """Set the mode of a file that the agent has created.
 
-    A rootless node may keep each file's owner and mode in an ownership record, which is what its
-    containers see. Then the record is written instead, with `user` as the owner.
+    Where owners are recorded, the file's record is written instead, with `user` as the owner.
     """
     if owners.are_recorded:
         ownership_records.write(path, Ownership(user, 0, stat.S_IFMT(path.stat().st_mode) | mode))

@@ -31,8 +31,7 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
     A file is streamed to `reply`, and the result is None. A listing, a redirect or an error is
     returned for the caller to send.
     """
-    # Even when cancelled, `in_thread` waits for its thread. So the file is never closed while a
-    # thread still uses it.
+    # No thread still uses the file when it is closed, even after a cancellation.
     with ExitStack() as opened:
         try:
             file = await in_thread(_open, root, path, opened)

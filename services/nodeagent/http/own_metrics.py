@@ -1,7 +1,5 @@
 """`/metrics`: the node agent's own Prometheus metrics.
 
-`labelled` builds a metric from its name, help text, label names and (label values, value) pairs.
-
 Source: kubelet, pkg/kubelet/metrics/metrics.go, and the queries of Kubernetes' dashboards.
 """
 

@@ -93,7 +93,7 @@ async def serve(
         probes=counts.probes,
         relay=Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )
-    callers = Callers(client, clock, other_token=_websocket_token)  # authenticates and authorizes
+    callers = Callers(client, clock, other_token=_websocket_token)
     server = KubeletServer(
         node_name=config.node_name,
         rpc=rpc,

@@ -3,7 +3,7 @@
 Each cycle updates the node's pressure conditions and removes unused images if that is due. It
 evicts the pods that exceed their own storage limits. If there are none, it evicts one pod if the
 node has crossed an eviction threshold. The decisions are in `core/resources/pressure.py` and
-`eviction.py`. A `PodWorker` runs one pod, and terminates it when its `fail` is called.
+`eviction.py`.
 
 Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go.
 """
@@ -181,7 +181,7 @@ class Evictions:
 
         Kubernetes: `reclaimNodeLevelResources`.
         """
-        due = self._pressure.due  # the thresholds that require an eviction, most urgent first
+        due = self._pressure.due
         if not due or self._clock.monotonic_s() < self._reclaim_at_s:
             return ()
         resource = eviction.RESOURCES.get(due[0].signal, eviction.STORAGE)
@@ -212,7 +212,7 @@ class Evictions:
             if worker.observed and eviction.has_dead_containers(worker.pod, worker.observed):
                 with contain_errors("container removal", pod=worker.pod.metadata.name):
                     await self._images.remove_containers(worker.pod.metadata.uid)
-                worker.poke()  # requests a sync of the pod
+                worker.poke()
 
     def _evict(self, worker: PodWorker, decision: Eviction) -> None:
         """Have a pod's worker terminate it, and report that.

@@ -169,7 +169,6 @@ class Heartbeat:
         self._poked = asyncio.Event()
         self._poke_count = 0
         """The number of `poke` calls so far."""
-        # `progress` tells callers whether the agent has work left. It reads `name` and `left`.
         client.progress.add(self)
         self._last_report = _LastReport()
         self._image_cache = _ImageCache()
@@ -193,7 +192,7 @@ class Heartbeat:
                     log.warning("heartbeat failed", reason=error.reason, message=error.message)
                 self._last_report.reachable = False
                 self._is_registered = False
-                activation.notify(activation.NODE_NOT_READY)  # tells the supervisor process
+                activation.notify(activation.NODE_NOT_READY)
                 await asyncio.sleep(min(RETRY_S, self._config.heartbeat_s))
             else:
                 self._last_report.reachable = True
@@ -203,7 +202,7 @@ class Heartbeat:
                     self.on_registered()
                 self._last_report.poke_count = poke_count
                 self._announce_ready()
-                self._client.progress.moved()  # wakes those who wait for `left` to be empty
+                self._client.progress.moved()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
                         await self._poked.wait()
@@ -253,13 +252,12 @@ class Heartbeat:
         else:
             check = None
             node = await self._ensure_node()
-            if not self._config.release.disables("1.37"):  # emulating Kubernetes 1.37 or later
+            if not self._config.release.disables("1.37"):
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
                 self.node_ref = Node(metadata=meta)
                 self._evictions.node_ref = self.node_ref
-            # The status needs files and the runtime, so it can fail. Such an error is only logged,
-            # and the Lease is renewed anyway, because otherwise all pods would be evicted. The
-            # error types in `passing` are still raised.
+            # The status needs files and the runtime, so it can fail. The Lease is renewed anyway,
+            # because otherwise all pods would be evicted.
             with contain_errors("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
                 check = _NodeCheck(node, inputs=inputs, at_s=self._clock.monotonic_s())

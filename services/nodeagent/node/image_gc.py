@@ -79,7 +79,7 @@ class ImageGarbageCollector:
         """
         now = self._clock.now()
         disk = await self._disk()
-        bytes_to_free = surplus_bytes(disk, self._policy)  # 0 below the high threshold
+        bytes_to_free = surplus_bytes(disk, self._policy)
         target_free_bytes = disk.free_bytes + bytes_to_free if bytes_to_free else 0
         # An image that has lost its names may be left, because another cluster was using it.
         self._runtime.remove_nameless_images()

@@ -1,12 +1,8 @@
 """Measures the resource usage of the node and its containers on demand.
 
 Usage comes from each container's cgroup. Without cgroups it is summed over the process tree, which
-misses commands started by `exec`. A node with a *size* (--node-cpu or --node-memory) reports the
-usage of its pods as its own; any other node reports the whole machine's. A *run* is one execution
-of a container.
-
-A `Reading` has the cumulative CPU times at one moment, so a CPU rate takes two readings. `Usage`
-has all counters of a cgroup or process tree; `MeasuredUsage` has the rate and the working set.
+misses commands started by `exec`. A node with --node-cpu or --node-memory reports the usage of its
+pods as its own; any other node reports the whole machine's.
 """
 
 import asyncio

@@ -115,7 +115,7 @@ class Plugins:
                 wait_s = doubled_s(failures, initial_s=RETRY_S, max_s=RETRY_MAX_S)
                 try:
                     async with asyncio.timeout(wait_s if failures else None):
-                        entries = await watcher.changed()  # all paths in the directory
+                        entries = await watcher.changed()
                     failures = 0  # a new socket must not inherit the backoff of an abandoned one
                 except TimeoutError:
                     log.debug("retrying plugin registration", failures=failures)

@@ -74,8 +74,6 @@ class Shutdown:
             for worker in self._pod_manager.workers()
             if not is_terminal(worker.pod)
         }
-        # Terminate one group at a time, lowest priority first. Each pod has a worker, whose `fail`
-        # stops the pod within the grace period and reports it as failed.
         for group in groups(self._periods, [worker.pod for worker in workers.values()]):
             members = [workers[pod.metadata.uid] for pod in group.pods]
             for worker in members:

@@ -31,7 +31,7 @@ async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str
         for uid in await runtime.pods():
             for run in (await runtime.inspect(uid)).running():
                 await in_thread(groups.fit_quota, run)
-    limited_resources = resources_of(groups.size)  # such as "cpu" and "memory"
+    limited_resources = resources_of(groups.size)
     unenforced, reason = groups.unenforced(limited_resources)
     if not runtime.uses_pod_cgroups:
         unenforced = limited_resources

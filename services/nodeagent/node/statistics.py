@@ -38,10 +38,7 @@ class Statistics:
     """Measures a node and its pods.
 
     `groups` manages the pods' cgroups, and `pods` lists the node's pods. `cached` takes a pod's UID
-    and returns the last observed state of its containers. A *run* is one execution of a container.
-
-    `Usage`, `Node`, `Container` and `PodMeasurements` hold raw counters, and are not API objects.
-    `node_stats` and `pod_stats` convert them to the format of `/stats/summary`.
+    and returns the last observed state of its containers.
     """
 
     def __init__(
@@ -111,7 +108,6 @@ class Statistics:
             cpu_ns=round(measurement.node.cpu_s * NANOS),
             image_bytes=image_bytes,
             network=_read_network_stats(os.getpid(), self._clock.now()),
-            # Pressure stall information (PSI): how long tasks have waited for each resource.
             stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
         pod_stats_list = await self._pod_stats_of(pods, measurement, with_storage=with_storage)

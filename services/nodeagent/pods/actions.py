@@ -1,8 +1,6 @@
 """The operations on a pod's sandbox and containers, with their volumes, hooks and events.
 
-A pod's worker calls them through `steps.py`, to carry out the plan of a sync. A pod's *references*
-are the objects that its spec names, such as ConfigMaps and Secrets. `release.disables("1.37")` is
-true if the cluster emulates a Kubernetes release before 1.37.
+A pod's worker calls them through `steps.py`, to carry out the plan of a sync.
 """
 
 import asyncio
@@ -237,7 +235,7 @@ class PodActions:
 
         Kubernetes: `generateContainerConfig`.
         """
-        target = target_of(pod, container.name)  # an ephemeral container's targetContainerName
+        target = target_of(pod, container.name)
         if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
             raise env.ConfigError(f"unable to find target container {target}")
         env_file_texts = await in_thread(env_files.read, self.pod_dir(pod), container)
@@ -256,7 +254,6 @@ class PodActions:
             bound.mounts,
             self.runtime.owners,
         )
-        # `edits` are the variables, mounts and device files that the container's devices add.
         cdi_names, edits = await self.devices.edits(pod, container)
         device_mounts = await self.volumes.bind_for_devices(edits)
         if nested_points := mount_points.find_nested(pod, container, bound.mounts):

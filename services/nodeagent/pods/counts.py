@@ -73,8 +73,7 @@ ProbeLabels = tuple[str, str, str, str]
 class Counts:
     """The metrics of one node since its agent started.
 
-    The counters are keyed by tuples of label values. A `Timings` has a histogram for each such
-    tuple.
+    The counters are keyed by tuples of label values.
     """
 
     def __init__(self) -> None:

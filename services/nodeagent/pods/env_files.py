@@ -34,8 +34,7 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
 
 
 def _read_text(volume: Path, path: str) -> str:
-    # `open_inside` rejects paths that leave the volume. Its O_PATH descriptor cannot be read, so
-    # the file is reopened through the descriptor's path in /proc.
+    # An O_PATH descriptor cannot be read, so the file is reopened through its path in /proc.
     descriptor = open_inside(volume, path)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):

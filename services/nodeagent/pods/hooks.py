@@ -61,7 +61,7 @@ async def run(
             return await run_once()
         return False
 
-    # `passing=()` lets no error through: each one goes to `on_error`, and is retried.
+    # Even a bug is retried.
     if await run_with_retries("hook", attempt, on_error, passing=(), pod=pod.metadata.name):
         return True
     warn(container.name, f"Failed{name}", f"{name} failed")

@@ -6,11 +6,7 @@ and each resize, and wakes a pod's worker when something changes.
 When the agent starts, it *adopts* the pods that its runtime already has. An *orphan* has resources
 on the node, but neither an API object nor a manifest; a periodic *sweep* removes it.
 
-No error in one pod may end the manager. `contain_errors` logs an error and carries on.
-`run_with_retries` also tries again. With `passing=()` it does so even after a programming error.
-
-An `Extension` adds mirror pods for processes that the agent does not run, as `pybernetes kind`
-needs.
+No error in one pod may end the manager, so its work runs inside the error `boundaries`.
 """
 
 import asyncio
@@ -84,7 +80,6 @@ class PodManager:
         """Set once the pod informer has synced."""
         self._progress = client.progress
         self._progress.add(self)
-        # Device allocation asks this to learn whether a pod will free its devices.
         actions.devices.plugins.is_leaving = self._is_leaving
 
     def left(self) -> Iterator[str]:
@@ -102,7 +97,6 @@ class PodManager:
 
         Kubernetes: `syncLoop`.
         """
-        # `actions.pods` returns the UIDs of the pods that have resources on the node.
         unadopted = set(await run_with_retries("listing pods", self._actions.pods, passing=()))
         existing = frozenset(unadopted)
         for uid in sorted(existing):
@@ -121,7 +115,7 @@ class PodManager:
         self._informer.add_handler(self._on_pod_event)
         self.synced.set()
         self._actions.addresses.finish_restore()
-        self._progress.moved()  # wakes those who wait for `left` to become empty
+        self._progress.moved()
         self._swept_at_s = self._clock.monotonic_s()  # the health check also covers this wait
         await self._static_pods_loaded.wait()  # until then, a static pod looks like an orphan
         while True:
@@ -309,7 +303,7 @@ class PodManager:
             rejection = self.refusal or admission.refusal(pod, self._admitted_pods(), self.host())
         worker = PodWorker(pod, self._actions, self._client, self._clock, rejection)
         self._workers[uid] = worker
-        worker.shortage = self._admit_resize  # the worker calls this to ask whether a resize fits
+        worker.shortage = self._admit_resize
         work = self._run_worker(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")

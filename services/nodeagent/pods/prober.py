@@ -1,7 +1,7 @@
 """Runs exec, HTTP, TCP and gRPC probes, once (`Prober`) or periodically (`probe_loop`).
 
-The `Freezer` pauses a pod's processes while one of its volumes is copied, so probes go through it
-to avoid failing meanwhile. Source: kubelet, pkg/kubelet/prober.
+Probes go through the `Freezer`, so that they do not fail while a pod is frozen. Source: kubelet,
+pkg/kubelet/prober.
 """
 
 import asyncio
@@ -58,11 +58,7 @@ class Prober:
         self.counts = Counts()  # for the node's metrics
 
     def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
-        """Return the verdicts that a container has without being probed: none, on a real node.
-
-        A `Kind` is startup, readiness or liveness. A `Verdict` says whether that probe is passing,
-        and counts its consecutive successes and failures.
-        """
+        """Return the verdicts that a container has without being probed: none, on a real node."""
         return {}
 
     async def perform(
@@ -226,7 +222,6 @@ async def probe_loop(
         nonlocal verdict
         started_s = perf_counter()
         perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
-        # The probe is repeated if the pod was frozen while it ran.
         success, output = await prober.freezer.undisturbed(uid, perform)
         if ignores_failure and not success:
             return
@@ -243,7 +238,6 @@ async def probe_loop(
                 await attempt(ignores_failure=True)
         while not (kind is Kind.STARTUP and verdict.passing):
             await ticker.wait()
-            # An exception in this block is logged and passed to `on_error`, and the loop goes on.
             with contain_errors("probe", on_error, pod=pod.metadata.name):
                 await attempt(ignores_failure=False)
     finally:

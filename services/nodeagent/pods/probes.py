@@ -1,7 +1,6 @@
 """The probes of one pod: a task for each probe of each running container.
 
-The pod worker calls `PodProbes.follow` in each sync. A *run* is one execution of a container, and a
-*verdict* is a probe's result after its thresholds. A container without probes may get a short
+The pod worker calls `PodProbes.follow` in each sync. A container without probes may get a short
 startup check instead (`startup.py`).
 
 A kubelet does not probe when `initialDelaySeconds` have passed. It starts a ticker for each probe
@@ -166,7 +165,6 @@ class PodProbes:
         restored = _restored_verdicts(pod, container, run.id)
         age_s = max(0.0, (now - run.started_at).total_seconds())
         started_s = timers.source().time() - age_s
-        # `known_verdicts` is empty on a real node. A simulated one knows them without probing.
         state = _ProbeState(run.id, started_s, restored | self._prober.known_verdicts(container))
         self._states[container.name] = state
         if pod.metadata.deletion_timestamp is not None:
@@ -279,7 +277,7 @@ def _needs_startup_check(
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
     was_ready = state.verdict_of(Kind.READINESS).passing
-    has_real_process = bool(run.pid or run.is_exiting)  # `is_exiting`: it has just disappeared
+    has_real_process = bool(run.pid or run.is_exiting)
     return has_real_process and not (has_probe or was_ready)
 
 

@@ -1,9 +1,4 @@
-"""Writes one pod's status to the API server, only when it has changed.
-
-This is part of each sync of a pod. `Inputs` holds the pod and what was observed of its containers,
-and `Plan` what the sync decided to do. A "run" is one execution of a container. `PodActions` gives
-access to the container runtime, the cgroups and the Event recorder.
-"""
+"""Writes one pod's status to the API server, only when it has changed."""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -52,9 +47,8 @@ class Reporter:
         runtime = self._actions.runtime
         runs = [run for history in inputs.observed.runs.values() for run in history]
         self._users = users(pod, runs, self._users)
-        # Without namespaces, images run under a system call tracer. `tracer_limit` is the warning
-        # for a failed run to which the tracer refused something. It is recorded only once, because
-        # the run has an entry in `_messages` from then on.
+        # The warning is recorded only once, because the run has an entry in `_messages` from then
+        # on.
         for run in runs:
             if run.tracer_limit and run.id not in self._messages:  # it has just exited
                 self._actions.event(pod, run.name, "Warning", "TracerLimit", run.tracer_limit)
@@ -154,7 +148,7 @@ def _name_and_namespace(pod: Pod) -> tuple[str, str]:
 def users(
     pod: Pod, runs: Iterable[ContainerRun], cached: Mapping[str, ContainerUser]
 ) -> dict[str, ContainerUser]:
-    """Return the user of each run (one execution of a container), by container ID.
+    """Return the user of each run, by container ID.
 
     It is read from the process only if neither `cached` nor the pod's status has it.
     """

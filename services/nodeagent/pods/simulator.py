@@ -1,8 +1,7 @@
 """Makes the containers of the fake runtime behave as a test prescribes.
 
-The fake runtime runs no programs. A pod's annotations, and the *rules* in a ConfigMap of its
-namespace, say when its containers become ready, fail or exit. The pod worker calls
-`Simulator.steer` before each decision.
+A pod's annotations, and the rules in a ConfigMap of its namespace, prescribe its behaviour (see
+`core/simulated/behaviour.py`). The pod worker calls `Simulator.steer` before each decision.
 """
 
 from dataclasses import replace
@@ -62,9 +61,7 @@ class Simulator:
     async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
         """Apply the pod's simulated behaviour, and end the containers that are due to exit.
 
-        `inputs` has the pod, its observed containers and the time, from which the pod worker
-        decides what to do. Returns the adjusted inputs, and an `Outlook` that says when the pod
-        changes next.
+        Returns the adjusted inputs, and the pod's outlook.
         """
         await self.pause_gate.wait_open()
         pod = inputs.pod
@@ -75,8 +72,6 @@ class Simulator:
             if inputs.observed == Observed():  # the runtime has nothing of this pod yet
                 await self._wait_for_current_rules(pod.metadata.namespace)
         behaviour = self._behaviour_of(pod)
-        # A run is one attempt of one container. Its `Program` says what it prints, and how long it
-        # takes to stop.
         for run in inputs.observed.running():
             logs = behaviour.of(run.name, run.attempt).logs
             output = logs.rstrip("\n").encode() + b"\n" if logs else b""
@@ -127,7 +122,7 @@ class Simulator:
             self._rules[namespace] = f"ConfigMap {CONFIG_MAP}: {error}"
             log.warning("invalid rules for pods", namespace=namespace, why=str(error))
         for pod in self._pods.list(namespace):
-            self._runtime.notify(pod.metadata.uid)  # makes the pod's worker sync it again
+            self._runtime.notify(pod.metadata.uid)
 
     def _restore_containers(self, _old: Pod | None, pod: Pod | None) -> None:
         """Recreate the containers of the previous agent process from their pod's status."""

@@ -39,7 +39,7 @@ async def follow_static(
         raise
     try:
         while True:
-            files = await watcher.changed()  # all entries; the first call returns at once
+            files = await watcher.changed()
             on_change(await in_thread(_read_all, files, config))
     finally:
         watcher.close()

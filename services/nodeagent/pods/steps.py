@@ -1,13 +1,8 @@
 """Performs the steps of one pod's plans, and remembers how they went.
 
-A plan is the list of steps, such as "create the sandbox" or "start this container", that
-`core/pods/decide.py` derives from the pod's spec and the runtime's observed state.
-
-Each pod worker has a `StepRunner`. A failed start or resize does not stop the other steps. It is
-recorded with a time to retry, which the next plan takes into account.
-
-`PodActions` does the actual work. A *run* is one attempt of a container, from start to exit. Where
-a container's name is expected, the empty name (`SANDBOX`) stands for the pod and its sandbox.
+Each pod worker has a `StepRunner`, which calls `PodActions` for the actual work. A failed start or
+resize does not stop the other steps. It is recorded with a time to retry, which the next plan takes
+into account.
 """
 
 from collections.abc import Callable
@@ -196,7 +191,7 @@ class StepRunner:
             self.starting = None
         self.failures.pop(step.name, None)
         if previous_run is not None:
-            # The first restart begins with the initial back-off; `after` computes the next one.
+            # The first restart begins with the initial back-off.
             backoff = self.backoffs.get(step.name, self._actions.backoff)
             self.backoffs[step.name] = backoff.after(previous_run, container.image)
 
@@ -204,8 +199,6 @@ class StepRunner:
         """Convert an unexpected error of a step to a StartError, so that other steps continue."""
         convert = raise_as(partial(StartError, reason))
         expected = (StartError, Rejected, ApiError)
-        # Expected errors pass unchanged. Any other is logged, and its text goes to `convert`, which
-        # raises StartError(reason, text).
         return contain_errors("step", convert, passing=expected, pod=self._pod.metadata.name)
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:

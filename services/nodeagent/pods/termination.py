@@ -1,4 +1,4 @@
-"""The files that tell how each run (one execution) of a container terminated.
+"""The files that tell how each run of a container terminated.
 
 A run's termination message file is mounted into the container. A node shutdown puts a marker file
 beside it, so that a container that exits with 0 on its stop signal does not count as completed.

@@ -14,11 +14,6 @@ The calls nest like this:
         _sync_interruptibly can be cancelled by `_interrupt`
           _sync             observes, decides, reports and performs
 
-A plan is `terminal` once no container will run again, and `finished` once the pod is deleted and
-nothing runs, so it can be cleaned up. Its `ending` says why the node fails the pod, if it does.
-
-A *simulated* pod runs on the fake runtime, and its `Outlook` says when it will change by itself.
-
 `left` and `is_blocked` do not affect the pod. They tell clients that wait for a quiet cluster
 whether this worker still has something to do.
 """
@@ -235,7 +230,7 @@ class PodWorker:
         """Wait for a wake-up or for the next scheduled sync."""
         self._pending_work = self._pending_reason(plan)
         self._is_waiting = True
-        self._progress.moved()  # makes the clients that wait for a quiet cluster check again
+        self._progress.moved()
         with suppress(TimeoutError):
             async with timers.timeout(self._wait_s(plan)):
                 await self._sync_requested.wait()
@@ -290,7 +285,6 @@ class PodWorker:
         if _has_deletion_timestamp(self._pod):
             sync_type = "kill"
         try:
-            # An ApiError passes through. Any other error is logged, given to `warn` and suppressed.
             with contain_errors(
                 "sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name
             ):
@@ -437,7 +431,6 @@ class PodWorker:
             self._sync_requested.clear()
             with contain_errors("status update", pod=self._pod.metadata.name):
                 inputs = await self._observe()
-                # `during` keeps the status from showing the pod as ended while steps still run.
                 await self._try_report(inputs, decide(inputs).during(plan))
             await self._sync_requested.wait()
 

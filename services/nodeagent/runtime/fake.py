@@ -2,8 +2,6 @@
 
 The containers are stored in a `World`, which stands for the host. A test can imitate a restart of
 the node agent by giving the same World to a new runtime.
-
-A *run* is one execution of a container; each restart begins a new run. `uid` is always a pod's UID.
 """
 
 import asyncio

@@ -1,8 +1,5 @@
 """ContainerRuntime: the interface and the contract of every runtime.
 
-A *sandbox* is what a pod's containers share, above all its network. A *run* is one execution of a
-container, numbered by its *attempt*. Methods identify a pod by `uid` and a container by `name`.
-
 The same contract tests run against every implementation:
 
 - Containers outlive the agent; a new agent finds them through `pods` and `inspect`.

@@ -1,7 +1,6 @@
 """The node agent's gRPC service, which the API server and the node's own HTTPS API call.
 
-It serves kubectl logs, exec, attach, port-forward and top, and freezes PVs for `pybernetes save`. A
-*run* is one execution of a container.
+It serves kubectl logs, exec, attach, port-forward and top, and freezes PVs for `pybernetes save`.
 """
 
 import asyncio
@@ -115,7 +114,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             attempt = (await self._find_run(pod, name, previous=request.previous)).attempt
             lines = self._runtime.logs(pod.metadata.uid, name, attempt, follow=follow, tail=tail)
         stream = request.stream.lower().replace("all", "")  # "stdout", "stderr", or "" for both
-        return coalesce(_select_lines(lines, selection, stream))  # joins lines into larger chunks
+        return coalesce(_select_lines(lines, selection, stream))
 
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
@@ -131,7 +130,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         command = list(start.command)
 
         async def open_session() -> ExecSession:
-            async with self._freezer.changing(uid):  # waits while the PVs are frozen
+            async with self._freezer.changing(uid):
                 return await self._runtime.exec(
                     uid, name, command, tty=start.tty, stdin=start.stdin
                 )

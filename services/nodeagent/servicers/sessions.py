@@ -53,8 +53,6 @@ class Sessions:
         `starting` opens the session in the runtime.
         """
         try:
-            # A StartError passes through. Any other error is logged, and becomes a StartError
-            # with an empty reason.
             raise_start_error = raise_as(partial(StartError, ""))
             with contain_errors("session", raise_start_error, passing=(StartError,)):
                 session = _Session(await starting, start)
@@ -111,7 +109,7 @@ class _Session:
         """Read the output until the command exits, and close the session once the client left."""
         errors: list[str] = []
         try:
-            with contain_errors("session", on_error=errors.append):  # logs and suppresses errors
+            with contain_errors("session", on_error=errors.append):
                 await self._relay()
             if errors and not self._is_detached.is_set():
                 await self._outputs.put(Internal(errors[0]))

@@ -1,8 +1,6 @@
 """The NodeAgent service of all simulated nodes: metrics, and replies to logs and exec calls.
 
-A simulated pod runs nothing. Its usage and its log come from its annotations or from the user's
-simulation *rules*. A rule may set a *load*: an amount of CPU that is divided among the running pods
-that match the rule.
+A pod's usage and its log come from its annotations or from the user's rules.
 """
 
 from collections.abc import AsyncIterator
@@ -40,7 +38,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
         """Return the configured usage of the reachable nodes and their pods."""
         authorize(context)
-        tracked = self._pods.tracked  # the pods of all simulated nodes, by UID
+        tracked = self._pods.tracked
         loads = Loads(self._pods.rules, self._pods.pods_per_load)
         nodes = {name: pb.Usage() for name in request.nodes if self._nodes.is_reachable(name)}
         if request.nodes and not nodes:  # an empty reply would stand for one idle node

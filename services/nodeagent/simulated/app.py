@@ -1,7 +1,6 @@
-"""Builds and starts the service that simulates nodes, whose pods run no real containers.
+"""Builds and starts the service that simulates nodes.
 
-`Config` holds the command's flags. `config.config` is the path of an optional file with the
-`Settings` of the nodes and pods, which may change while the service runs.
+Its optional configuration file (`config.config`) may change while the service runs.
 """
 
 import asyncio
@@ -36,7 +35,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     clock = cluster_clock()
     rng = random.Random()
     channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
-    progress = Progress()  # tracks pending work, so that clients can wait until there is none
+    progress = Progress()
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)
     informers = Informers(client, tasks, managed_fields=False)
     nodes = Nodes(

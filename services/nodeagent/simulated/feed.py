@@ -54,8 +54,6 @@ class Feed:
         self._watch_state = WatchState("pods")
         self._delivery = asyncio.Lock()
         """Held during a list, whose old pods must not overtake the newer events of the watch."""
-        # Others wait through `progress` until this process has caught up with a revision. It reads
-        # `name` and `revision`, and checks them again after each `moved()`.
         client.progress.follow(self)
 
     @property

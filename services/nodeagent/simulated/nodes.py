@@ -1,9 +1,8 @@
 """Creates the configured simulated nodes, and sends their heartbeats.
 
-Each node has a *block* of pod addresses. The `silence` setting is the duration of its Lease. A node
-is *unreachable* while an annotation says so, or while `pybernetes node` has stopped or paused it.
-It then shortens its Lease once, so that its silence is soon noticed. It writes nothing else to the
-API, and serves no logs or metrics.
+A node is *unreachable* while an annotation says so, or while `pybernetes node` has stopped or
+paused it. It then shortens its Lease once, so that its silence is soon noticed. It writes nothing
+else to the API, and serves no logs or metrics.
 """
 
 import asyncio
@@ -83,7 +82,6 @@ class Nodes:
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._node_cache = informers.of(Node, label_selector=nodes.LABEL)
         self._node_cache.add_handler(self._on_node_event)
-        # `client.progress` tells whether the cluster has settled. For that it calls our `left`.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:

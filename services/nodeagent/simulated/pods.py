@@ -1,9 +1,7 @@
 """Watches the pods of all simulated nodes, and reports their status.
 
-A simulated node runs no containers. The user's `Rule`s give each pod a "behaviour": when it starts,
-becomes ready and exits, and what it uses. The `Feed` lists and watches pods, and passes them to
-`Pods.on_pod`. A worker then writes the status that the pod should have by now (`_sync`), and sets a
-timer for its next transition. Each node has a "block" of pod IPs.
+Pods arrive from the `Feed` at `Pods.on_pod`. A worker then writes the status that the pod should
+have by now (`_sync`), and sets a timer for its next transition.
 
 Little state is kept per pod, since there may be hundreds of thousands. A pod with a scheduled
 transition is fetched again when that is due.
@@ -170,8 +168,6 @@ class Pods:
         """Nodes whose pods may be out of date, because the node was unknown or unreachable."""
         nodes.on_unreachable.append(self._skipped_nodes.add)
         nodes.on_reachable.append(self._on_node_reachable)
-        # `client.progress` tracks whether this service is idle. It calls our method `left` to list
-        # the work that is left. Each queue calls its `moved` callback when it makes progress.
         client.progress.add(self)
 
     @property

@@ -31,8 +31,6 @@ class Volumes:
         self._waiting: dict[str, set[str]] = {}
         """By node, the PVs that wait until it is reachable."""
         nodes.on_reachable.append(self._on_node_reachable)
-        # Clients that wait for an idle cluster ask `progress`, which calls `left`. The queue wakes
-        # them through `moved` when it has finished some work.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -44,7 +42,6 @@ class Volumes:
         await work(self._queue, self._sync)
 
     def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        # `source_of` names the PV that must still be copied into this one, and is otherwise empty.
         if new is not None and (awaits_cleanup(new) or source_of(new)):
             self._queue.add(new.metadata.name)
 

@@ -32,7 +32,6 @@ def write(directory: Path, files: Iterable[File], group: int | None, owners: Own
     """Update a directory to hold exactly these files; do nothing if it is up to date.
 
     Each version's directory is named after a hash of its files. `group` is the pod's fsGroup.
-    `owners` says how files get their owners on this host, and is only passed on.
     """
     ordered = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
@@ -78,7 +77,6 @@ def _write_version(version_dir: Path, files: Iterable[File], owners: OwnerKeepin
         path.write_bytes(file.content)
         set_mode(path, file.mode, owners, user=file.user or 0)
         if file.user is not None and is_root():
-            # In a user namespace with too few UIDs, the highest one stands in for all above it.
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
             # Differs: a rootless container may not run as that UID, so everyone may read the file.
             if user_namespace.is_inside():

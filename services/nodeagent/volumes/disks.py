@@ -42,7 +42,7 @@ class Disks:
         if not await in_thread(remote.is_mounted, target):
             fs_type = volume.type or DEFAULT_TYPE
             async with self._lock:
-                # `finish` defers cancellation, so that no disk is left half formatted.
+                # A cancellation must not leave a disk half formatted.
                 await finish(_format_if_empty(volume, fs_type))
                 # The code for network volumes (`remote`) can mount a device too. The mount is not
                 # read-only, which would fail beside another pod's mount of the device. The

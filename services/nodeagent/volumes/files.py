@@ -11,14 +11,7 @@
 These paths are in the node's data directory. For each pod, `prepare` creates the volumes, `bind`
 returns the mounts of one container, and `remove` cleans up.
 
-The functions share these parameters:
-
-- `pod_dir`: a pod's directory `volumes/UID`.
-- `content`: the description of one volume. It is `Empty` (emptyDir), `Written` (files that the
-  agent writes, as for a ConfigMap), `Host` (hostPath) or `Local` (a PV on this node).
-- `policy`: the pod's fsGroupChangePolicy.
-- `owners`: whether files have real owners, or whether the owners that containers see are only
-  recorded, because the node cannot use chown.
+`policy` is always the pod's fsGroupChangePolicy.
 """
 
 import errno
@@ -313,10 +306,8 @@ def _prepare_local(content: Local, fs_group: int | None, policy: str, owners: Ow
     """Prepare a local PV's directory, apply the fsGroup, and return its path."""
     path = paths.prepare_local_path(content)
     if content.may_create:
-        # Convert the volume to this node's way of keeping owners: real or recorded.
         recorded_volumes.adapt(path, owners)
     if content.may_create and user_namespace.has_subordinate_ids():
-        # Note on a new volume that its files will have real owners.
         volume_owners.mark_if_empty(path)
     if not content.read_only and not path.is_block_device():
         # The path of a PV may be a symlink, which the kubelet follows when it mounts the volume.

@@ -1,7 +1,6 @@
 """Mounts an image volume, as a read-only overlay of the image's layers.
 
-A node whose host forbids namespaces emulates containers with ptrace, and cannot mount. There
-`owners.are_recorded` is true, and the layers are assembled into a tree of links at `target/root`.
+A traced node cannot mount, so there the layers are assembled into a tree of links at `target/root`.
 """
 
 import os

@@ -64,7 +64,6 @@ class LocalVolumes:
         """The standard input of each copying process, by PV name. Closing it aborts the copy."""
         self._pv_cache.add_index("source", lambda volume: (source_of(volume),))
         self._pv_cache.add_handler(self._on_volume_event)
-        # The progress tracker calls `left` to learn whether this agent still has work to do.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -162,7 +161,7 @@ class LocalVolumes:
         should_delete_data = volume.spec.persistent_volume_reclaim_policy == "Delete"
         if should_delete_data and provisioned.is_managed(volume) and path.exists():
             require_no_mounts(path)  # the rename would move a mount from where its owner put it
-            async with self._freezer.changing():  # waits while the volumes are frozen
+            async with self._freezer.changing():
                 path.rename(partial_dir)  # so that no copy starts from a half-removed directory
         if partial_dir.exists():
             await asyncio.to_thread(container_files.remove, partial_dir)

@@ -1,11 +1,10 @@
 """Translates the paths of hostPath and local volumes from the node's view to the host's.
 
-Several nodes share a host, so a node's path may be elsewhere on it. An *extra mount* shows a host
-path at another path of the node, as in kind. A *private* path does not exist on the host, and is
-kept in the node's data directory.
+A node's path is elsewhere on the host if it is in an extra mount (`core/volumes/extra_mounts.py`),
+or if it is *private*. A private path does not exist on the host, and is kept in the node's data
+directory.
 
-A `Content` describes one volume of a pod. Only `Host` (hostPath) and `Local` (a local PV) have a
-path of the node.
+Only `Host` and `Local` volumes have a path of the node.
 """
 
 import errno
@@ -147,7 +146,6 @@ class NodePaths:
 
     def _has_no_place(self, path: Path) -> bool:
         """Whether the host lacks a path, and the node has no other place for it."""
-        # `redirect` moves /var/lib/kubelet and /var/log into the node's data directory.
         has_place = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
         return not has_place and not path.is_relative_to(self._data_dir)
 

@@ -1,8 +1,7 @@
 """Applies a pod's `fsGroup` to the files of a volume.
 
-A node that runs containers under the system call tracer (`owners.are_recorded`) cannot change
-owners. There a file's *record* says which owner and mode containers see, and only the record is
-changed. A file without a record stays as it is, because it belongs to every user.
+Where owners are recorded, only a file's record is changed. A file without a record stays as it is,
+because it belongs to every user.
 
 Running containers may modify a volume during the walk, so symlinks are never followed. Source:
 Kubernetes pkg/volume/volume_linux.go.
@@ -46,7 +45,7 @@ def set_group(
     """
     if group is None or not (is_root() or owners.are_recorded):
         return
-    group = nearest_gid(group)  # capped at the highest GID of this user namespace
+    group = nearest_gid(group)
     added_bits = READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
         for _, subdirectories, files, dir_fd in os.fwalk(path, topdown=False):
@@ -90,7 +89,7 @@ def _set_entry_group(
         return
     try:
         entry_stat = os.fstat(descriptor)
-        fd_path = path_of(descriptor)  # /proc/self/fd/N, which a rename cannot redirect
+        fd_path = path_of(descriptor)  # a rename cannot redirect this path
         bits = added_bits | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else added_bits
         if owners.are_recorded:
             if record := ownership_records.read(fd_path, entry_stat.st_mode):

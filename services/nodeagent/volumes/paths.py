@@ -59,8 +59,6 @@ def redirect(path: Path, data_dir: Path) -> Path:
     """
     moved = kubelet_dir.on_host(path, data_dir)
     if moved != path:  # the path is in /var/lib/kubelet
-        # ENTRIES are the subdirectories that the agent uses, such as "pods", which is "volumes" in
-        # the data directory. REST is the directory with everything else of /var/lib/kubelet.
         for name, name_on_host in kubelet_dir.ENTRIES.items():
             public_paths.create_directory(data_dir / kubelet_dir.REST / name)  # a mount point
             if name == "pods":

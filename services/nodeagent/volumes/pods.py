@@ -2,14 +2,6 @@
 
 Before each start of a container, `set_up` makes all volumes of its pod available on the node, and
 `bind` returns that container's mounts. `refresh` updates the volumes of a running pod.
-
-A `Content` describes one volume. It is `Written` if the agent writes its files, as for a ConfigMap,
-`Local` for a local PV, and `Remote` for NFS. Its `name` is the volume's name in the pod, and its
-`volume` is the name of the PV. `References` holds the API objects that a pod refers to.
-`runtime.owners` says how files must get their owners for containers to see them.
-
-Several nodes can share one host. So a path that a volume names on the *node* may be elsewhere on
-the *host*; `NodePaths` translates it.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -18,7 +18,7 @@ TIMEOUT_S = 120.0
 async def mount(volume: Remote, target: Path) -> Path:
     """Mount a volume if necessary and return its path. Raises ConfigError or OSError."""
     if not await in_thread(is_mounted, target):
-        await finish(_mount(volume, target))  # a cancellation waits until the mount has ended
+        await finish(_mount(volume, target))
     return target
 
 

@@ -29,12 +29,7 @@ def open_inside(volume: Path, relative: str) -> int:
 
 
 def open_or_create_inside(volume: Path, relative: str, owners: OwnerKeeping) -> int:
-    """Like `open_inside`, but create missing directories, with the volume's mode.
-
-    `owners` says how this node stores the owners of files. A node that cannot chown stores a file's
-    owner and mode in an xattr, called its *record*, and shows those to containers. On all other
-    nodes, `record_of` returns None.
-    """
+    """Like `open_inside`, but create missing directories, with the volume's mode."""
     record = record_of(volume, owners)
     mode = stat.S_IMODE(record.mode if record else volume.stat().st_mode)
 
@@ -60,7 +55,6 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
         if target.is_dir():
             target.rmdir()
         target.touch()
-    # `path_of` gives the descriptor's path in /proc, which always leads to the open file.
     mounting.mount(path_of(descriptor), target, flags=mounting.MS.BIND | mounting.MS.REC)
     return target
 

@@ -52,7 +52,7 @@ def decode_lines(data: bytes) -> list[str]:
 
 def parse(data: bytes) -> Dockerfile:
     """Parse the content of a Dockerfile. Raises BuildError."""
-    with at_line(1):  # turns a ValueError into a BuildError with this line number
+    with at_line(1):
         lines = decode_lines(data)
     directives = _parse_directives(lines)
     instructions = parse_instructions(lines, directives.get("escape", DEFAULT_ESCAPE))

@@ -99,7 +99,7 @@ def parse_instructions(lines: Iterable[str], escape: str = DEFAULT_ESCAPE) -> It
     reader = _LineReader(lines)
     while first_line := reader.read_code_line():
         line_number = reader.line_number
-        with at_line(line_number):  # turns a ValueError into a BuildError for this line
+        with at_line(line_number):
             text = _join_continuation_lines(first_line, reader, escape)
             instruction = _parse_instruction(text, line_number, escape)
             heredocs = [_read_heredoc(opener, reader) for opener in _heredoc_openers(instruction)]

@@ -139,7 +139,7 @@ def _absolute_target(target: str, working_dir: str) -> str:
     if not target:
         return ""
     path = clean_path(posixpath.join(working_dir, target))
-    if not path:  # `clean_path` returns "" for the root
+    if not path:  # the root
         raise ValueError("the target of --mount cannot be /")
     return path
 

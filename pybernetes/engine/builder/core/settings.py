@@ -64,10 +64,10 @@ class Settings:
         Call this on the global settings: their `env` becomes the result's `global_args`.
         """
         config = inherit_config(document)
-        env = dict(configuration(document).env)  # the image's `Env` list, parsed
+        env = dict(configuration(document).env)
         env.setdefault("PATH", STANDARD_PATH)
         config["Env"] = format_env(env)
-        author = fields(document).get("author") or ""  # `fields` puts the keys in lower case
+        author = fields(document).get("author") or ""
         return replace(self, config=config, env=env, global_args=self.env, author=author)
 
     def for_new_stage(self) -> Self:

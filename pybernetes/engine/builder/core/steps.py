@@ -1,7 +1,6 @@
 """Parses the Dockerfile instructions that change files into *steps*. Does no I/O.
 
-A step has its variables substituted. `Settings` is the state that instructions such as ENV, USER
-and WORKDIR have built up. A here-document's `opener` is the word that announces it: `<<EOF`.
+A step has its variables substituted.
 
 The `repr` of a step is part of its build cache key. A new field thus enters the key automatically,
 but renaming a class or a field invalidates the cached steps.

@@ -1,8 +1,6 @@
 """A container's /dev. `collect` runs before pivot_root, and `mount_dev` after it.
 
-A "clone" is the descriptor of a copied mount that is not attached yet. A "node" is a device
-file. `spec.first_user` is the host's ID of the container's root. `MS.INERT` stands for the mount
-flags nosuid, nodev and noexec.
+A "node" is a device file here.
 
 Differs: no device cgroup guards the host's devices. Instead, all that an unprivileged container can
 write to is mounted with `nodev`, and each device that it may use is a mount of its own.

@@ -3,8 +3,7 @@
 The root is an overlay of the host's files, whose writes go to a tmpfs in `spec.scratch`. It is
 built in two steps, because the host's paths are out of reach after pivot_root:
 
-1. Before it, `mount_root` mounts the overlay, and clones whatever else is needed from the host. A
-   "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+1. Before it, `mount_root` mounts the overlay, and clones whatever else is needed from the host.
 2. After it, `complete_root` attaches the clones, replaces the *hidden* directories by empty ones,
    puts the *shared* paths back inside those, and covers the *masked* ones.
 

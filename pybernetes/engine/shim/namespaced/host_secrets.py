@@ -1,7 +1,7 @@
 """Hides the host's secrets from containers that run on the host's files.
 
-Such a container has no image. There are two means: a "mask" covers a directory with an empty tmpfs,
-and a "public" view shows only the world-readable files.
+There are two means: a "mask" covers a directory with an empty tmpfs, and a "public" view shows only
+the world-readable files.
 """
 
 import os
@@ -34,7 +34,7 @@ def mount_public(source: str, directory: str) -> str:
     with opened(source) as top, opened(f"{directory}/empty") as bottom, opened(directory) as parent:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
-        users.set_owner(UNUSED_UID)  # setfsuid and setfsgid
+        users.set_owner(UNUSED_UID)
         try:
             mount_overlay([top, bottom], f"{parent}/public", MS.RDONLY)
         finally:

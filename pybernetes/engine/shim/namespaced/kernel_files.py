@@ -1,7 +1,4 @@
-"""Mounts a container's /proc, /sys and /sys/fs/cgroup, after pivot_root.
-
-`MS` has the flags of mount(2); `MS.INERT` combines nosuid, nodev and noexec.
-"""
+"""Mounts a container's /proc, /sys and /sys/fs/cgroup, after pivot_root."""
 
 import os
 from collections.abc import Sequence

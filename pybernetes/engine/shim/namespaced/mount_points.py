@@ -1,7 +1,4 @@
-"""Creates directories, files and mounts in a container's root, after pivot_root.
-
-A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
-"""
+"""Creates directories, files and mounts in a container's root, after pivot_root."""
 
 import os
 import stat
@@ -98,7 +95,7 @@ def replace_file(path: str, text: str) -> None:
 
 def remount_read_only(path: str) -> None:
     """Make one mount read-only."""
-    # INERT is nosuid, nodev and noexec. A remount clears these flags unless it repeats them.
+    # A remount clears these flags unless it repeats them.
     kept_flags = os.statvfs(path).f_flag & MS.INERT
     change(path, MS.BIND | MS.REMOUNT | MS.RDONLY | kept_flags)
 

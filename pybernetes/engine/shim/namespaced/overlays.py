@@ -1,8 +1,7 @@
 """Mounts overlay file systems, so that a container's writes leave the files below unchanged.
 
-An overlay has a directory of its own, with `upper` and `work`, and is mounted on `root` there.
-For a container's image, that directory is `spec.scratch`. `spec.builder` is set for a step of an
-image build, and `spec.userns` for a pod with a user namespace of its own.
+An overlay has a directory of its own, with `upper` and `work`, and is mounted on `root` there. For
+a container's image, that directory is `spec.scratch`.
 """
 
 import os
@@ -18,9 +17,8 @@ from .mount_points import DIRECTORY_MODE
 def mount_image(spec: Spec) -> None:
     """Mount the image's layers on `root` in the scratch directory. Raises OSError."""
     store = os.path.commonpath([os.path.dirname(layer) for layer in spec.layers])
-    # `store` is the directory that holds all layers. Its ID-mapped mount is inside the scratch
-    # directory, which `move_scratch_to_memory` may cover with a tmpfs. `opened` yields a path in
-    # /proc/self/fd, through which the layers can be reached even then.
+    # The ID-mapped mount of the layers is inside the scratch directory, which
+    # `move_scratch_to_memory` may cover with a tmpfs. A descriptor still reaches them then.
     with opened(mount_id_mapped(store, spec.scratch, spec)) as held_store:
         layers = [f"{held_store}/{os.path.relpath(layer, store)}" for layer in spec.layers]
         _create_scratch_directories(spec)
@@ -78,6 +76,6 @@ def move_scratch_to_memory(spec: Spec) -> None:
 def _create_scratch_directories(spec: Spec) -> None:
     for name in ("upper", "work", "root"):
         os.makedirs(f"{spec.scratch}/{name}", DIRECTORY_MODE, exist_ok=True)
-    # `first_user` is the host's UID of the pod's root. Whoever owns `upper` owns the container's /.
+    # Whoever owns `upper` owns the container's /.
     if spec.first_user:
         os.chown(f"{spec.scratch}/upper", spec.first_user, spec.first_user)

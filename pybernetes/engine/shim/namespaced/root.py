@@ -1,8 +1,7 @@
 """Builds a container's root from real mounts, and makes it this process's root.
 
-There are two phases. First, each path of the host that the container needs is cloned: a *clone* is
-a descriptor of a mount that is not attached anywhere. Everything else happens after pivot_root, so
-no symlink in an image or a volume can lead to the host's files.
+There are two phases. First, each path of the host that the container needs is cloned. Everything
+else happens after pivot_root, so no symlink in an image or a volume can lead to the host's files.
 
 The root is an image if the spec has `layers`. Otherwise the container runs on the host's files.
 """
@@ -53,10 +52,7 @@ def enter_new_root(spec: Spec) -> None:
 
 @contextmanager
 def _as_container_root(spec: Spec) -> Iterator[None]:
-    """Let new files belong to root of the spec's user namespace, if it has one.
-
-    `spec.first_user` is the UID of that root on the host.
-    """
+    """Let new files belong to root of the spec's user namespace, if it has one."""
     if not spec.first_user:
         yield
         return

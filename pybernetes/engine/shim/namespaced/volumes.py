@@ -1,8 +1,4 @@
-"""Clones the host's path of a volume, with the mount flags that its container gets.
-
-A "clone" is the descriptor of a copied mount that is not attached anywhere yet. It is made while
-the host's paths are reachable, and attached after pivot_root.
-"""
+"""Clones the host's path of a volume, with the mount flags that its container gets."""
 
 import os
 import stat
@@ -19,7 +15,6 @@ PROPAGATION = {"": MS.PRIVATE, "HostToContainer": MS.SLAVE, "Bidirectional": AS_
 
 def clone_volume(mount: Mount, spec: Spec) -> int:
     """Return the descriptor of a clone. Raises OSError, StartError."""
-    # `is_resolved` marks a subPath, whose symlinks have been resolved and checked earlier.
     if not mount.is_resolved:
         return _clone(mount.source, mount, spec)
     # Another container may put a symlink into a subPath at any time. So the path is opened once,

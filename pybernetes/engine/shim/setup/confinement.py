@@ -4,12 +4,6 @@ Some of that needs privileges, and some must follow the switch to the container'
 process that becomes the container does, in this order: `apply_before_user`, the switch,
 `apply_after_user`, `apply_last`, and the exec of the program. `is_nested` says that the switch
 enters a user namespace; see `switch_user.py`.
-
-`spec.mode` says how the container is isolated: by namespaces (`has_namespaces` and `has_mounts`),
-by a tracer that emulates mounts (only `has_mounts`), or by neither, which is called "plain".
-
-`capabilities.keep_now` sets the capabilities that this process has, and `keep_after_exec` limits
-those that the program can have. If `spec.capabilities` is None, all are allowed.
 """
 
 import base64
@@ -101,7 +95,7 @@ def _request_apparmor_profile(profile: str) -> None:
 def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:
     """Limit the capabilities of a container that runs as root among the host's processes.
 
-    It may have masks: empty file systems that hide the host's secret directories from it.
+    It may have masks (see `host_secrets`).
     """
     is_masked = host_secrets.is_masked_only(spec)
     # If the node itself runs in an unprivileged container, it may lack CAP_SETPCAP to drop any.

@@ -1,7 +1,6 @@
 """Resets inherited process settings, so that containers do not get those of the user's shell.
 
-A container descends from the shell that ran `pybernetes up`. Between them are the fork server,
-which forks a shim for each container, and that shim, which starts and watches the container.
+A container descends from the shell that ran `pybernetes up`, through the fork server and its shim.
 
 The priority, the CPU affinity and the hard limits are not reset. An administrator can use them to
 restrict the whole cluster, as they would restrict containerd.

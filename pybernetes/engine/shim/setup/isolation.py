@@ -4,9 +4,6 @@ Both take two calls. A parent process calls `prepare_to_create` or `prepare_to_j
 child then calls `create` or `join`. The reason is that entering a PID namespace affects only later
 children, so the parent must enter it, and the user namespace that owns it, before the fork. That
 parent is a container's launcher (`launch.py`), or the shim of a command (`enter.py`).
-
-The fields `pidns`, `netns`, `ipcns`, `userns` and `cluster_userns` of a `Spec` are the paths of
-existing namespaces that the container shares, or else empty.
 """
 
 import fcntl
@@ -30,7 +27,7 @@ def prepare_to_create(spec: Spec) -> None:
         if spec.cluster_userns:
             namespaces.enter(spec.cluster_userns)
         elif spec.mode.is_rootless:
-            users.enter_own()  # a new user namespace, in which this user is root
+            users.enter_own()
     if spec.pidns:
         namespaces.enter(spec.pidns)
     elif spec.mode.has_namespaces and not spec.host_pid:

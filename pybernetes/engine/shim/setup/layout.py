@@ -2,7 +2,7 @@
 
 At first, the root has the image's or the host's files, and /proc, /sys and /dev. `lay_out` adds the
 rest through a `RootBuilder`. One builder makes real mounts (`namespaced/root.py`). The other
-imitates them with ptrace, where the host forbids namespaces (`traced/mount_points.py`).
+imitates them for the tracer (`traced/mount_points.py`).
 
 Source: runc, prepareRootfs; containerd, WithMounts.
 """

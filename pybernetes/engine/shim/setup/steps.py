@@ -1,14 +1,13 @@
 """The steps that turn a forked process into a container's program, in their order.
 
-A descendant of the shim, the process that watches the container, calls `become_program`.
-That is the same for a container's first process, an `exec`, a probe and a Dockerfile's `RUN`. They
-differ only in that a first process creates the namespaces and the root, which the others join.
+A descendant of the shim calls `become_program`. That is the same for a container's first process,
+an `exec`, a probe and a Dockerfile's `RUN`. They differ only in that a first process creates the
+namespaces and the root, which the others join.
 
-Where the host forbids namespaces, a tracer emulates the container with ptrace. The steps then make
-the same system calls, and the tracer answers them in place of the kernel.
+In a traced container, the steps make the same system calls, and the tracer answers them in place of
+the kernel.
 
-Resource limits and signal settings from the shell that started the node have been reset earlier, by
-the process that forks the shims (`inherited.forget_shell`).
+The fork server has already reset the settings of the user's shell (`inherited.py`).
 
 Source: runc, libcontainer (standard_init_linux.go, setns_init_linux.go, finalizeNamespace).
 """
@@ -59,7 +58,6 @@ def become_program(
 
     # 3. Become the container's user, in its working directory.
     spec = with_home(with_resolved_user(spec))
-    # "Nested" means that the switch of user may enter a further user namespace.
     is_nested = switch_user.needs_nested_namespace(spec)
     # The working directory may be open only to root or, as on NFS, only to the user. So it is tried
     # before the switch of user, and if that fails, after it.

@@ -1,7 +1,7 @@
 """Switches a process to its container's user and groups.
 
-The process is a fork of the shim, which watches the container. In a rootless cluster, the shim is
-root of a user namespace, whose other IDs are the user's subordinate IDs.
+The process is a fork of the shim. In a rootless cluster, the shim is root of a user namespace,
+whose other IDs are the user's subordinate IDs.
 
 Usually the process sets the IDs that the container's spec asks for. In two cases it also enters
 a *nested* user namespace, one below the shim's:
@@ -50,7 +50,7 @@ def switch(spec: Spec, userns_fd: int | None) -> None:
 
 def _switch_as_root(spec: Spec, userns_fd: int | None) -> None:
     wanted = _wanted_ids(spec)
-    # `first_user` is the host's UID of the container's root, so the sum is this user's host UID.
+    # The sum is this user's UID on the host.
     _give_streams_to(spec.first_user + wanted.uid)
     if userns_fd is None:
         _set_ids(spec.uid, spec.gid, spec.groups)

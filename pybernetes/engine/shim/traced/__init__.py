@@ -21,6 +21,10 @@ What the tracer keeps in place of the kernel:
     credentials.py   the users and capabilities of threads
     proc_files.py    the files in /proc that show all this
 
+For the kernel, every process belongs to the *node's user* (NODE_UID), who runs the node. The owner
+and mode that the container sees are in a file's *record* (`pybernetes.linux.ownership_records`).
+The kernel may also be gVisor, whose ptrace differs from that of Linux in some details.
+
 Three rules hold throughout. Everything is imported before tracing starts. A program waits while a
 handler runs, so the code for `stat` and `open` avoids needless calls and objects. And each command
 that enters a container has a tracer of its own, perhaps of a later release, so the files in the

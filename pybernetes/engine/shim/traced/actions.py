@@ -1,8 +1,5 @@
 """What a handler can decide about the system call at which a thread has stopped.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. It has a handler for
-each system call that it intercepts.
-
 if the handler     then the call
 returns None       runs as it is
 returns a number   is skipped, and has that result; an error is a negative errno

@@ -1,10 +1,6 @@
 """Compiles the seccomp filter that stops a thread at the calls that the tracer handles.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
-The filter is classic BPF: it has one accumulator, and can only jump forward. A jump skips `skip_if`
-instructions if its comparison holds, and `skip_unless` otherwise. `CPU.numbers` maps the names of
-system calls to their numbers on this processor.
+The filter is classic BPF: it has one accumulator, and can only jump forward.
 
 Source: seccomp(2).
 """

@@ -1,8 +1,6 @@
 """A thread's users, groups and capabilities, and the kernel's rules for them.
 
-Where the host forbids namespaces, a tracer emulates a container with ptrace. These credentials
-exist only in that tracer: for the kernel, every process belongs to the node's user. A set of
-capabilities is a bit mask.
+These credentials exist only in the tracer. A set of capabilities is a bit mask.
 
 Source: credentials(7), capabilities(7), path_resolution(7); Linux, security/commoncap.c.
 """

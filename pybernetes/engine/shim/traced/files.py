@@ -1,9 +1,5 @@
 """Emulates the owner and the permission checks of a file in a traced container.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. All processes really
-run as the "node's user", the one who runs the node. So the owner and mode that the container sees
-are kept in a "record", an extended attribute (`pybernetes.linux.ownership_records`).
-
 A file of the node's user that has no record, such as one in a `hostPath`, appears to belong to
 whoever looks at it.
 """

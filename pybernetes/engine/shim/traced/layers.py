@@ -1,6 +1,5 @@
 """Assembles a container's root directory without overlayfs, from hard links into its layers.
 
-This serves the tracer, which emulates a container with ptrace where the host forbids namespaces.
 Before the container changes a hard-linked file, the tracer replaces the link with a private copy
 (`shared_files.py`). But a process that already has the file open would keep reading the layer's
 version. So files that may change in place, such as logs, are copied from the start, within a
@@ -10,8 +9,7 @@ A file with several names in the image is linked to the layer even if it may cha
 overlayfs, the names then start as one file, and a write changes only the name that it uses. If the
 layers are on another file system, all names share one copy instead.
 
-Without privileges we cannot chown, so `ownership_records` keeps owners in extended attributes. No
-symlink is followed here.
+No symlink is followed here.
 """
 
 import errno

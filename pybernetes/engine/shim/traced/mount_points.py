@@ -1,10 +1,8 @@
 """Sets up the files and mounts that a traced container sees.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
-mounted: `Root` has a table of mounts, by which it translates the paths in system calls. This module
-fills that table, and creates the mount points. `lay_out` decides what goes where, and calls the
-methods of `_TracedRoot` to do it. New files go into `scratch`, the container's writable directory.
-Their owner on the host does not change: `ownership_records` stores the one in the container.
+Nothing is really mounted: this module fills the table of mounts in `Root`, and creates the mount
+points. `lay_out` decides what goes where, and calls the methods of `_TracedRoot` to do it. New
+files go into the scratch directory, with a record of their owner.
 
 Each command that enters the container (`kubectl exec`) repeats these steps, and finds the files
 that the container's start has created.

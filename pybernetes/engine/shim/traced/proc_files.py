@@ -1,10 +1,7 @@
 """The files in /proc that a container gets in place of the host's. Source: proc(5).
 
-The tracer emulates a container with ptrace where the host forbids namespaces. The real files would
-show the host's user, mounts and hostname, so it serves these when a program opens them.
-
-`Root` is the container's view of the file system. `root.mounts` maps paths in the container
-(targets) to paths on the host (sources), and `root.on_host` translates any path in that way.
+The real files would show the host's user, mounts and hostname, so the tracer serves these when a
+program opens them.
 """
 
 import os

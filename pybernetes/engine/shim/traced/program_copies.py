@@ -1,7 +1,5 @@
 """Copies of dynamically linked programs that name their ELF interpreter by its path on the host.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
 The kernel itself opens the interpreter, such as /lib/ld-musl-x86_64.so.1, so the tracer cannot
 translate that path. It starts a patched copy of the program instead. The copies are in the
 container's scratch directory on the host:

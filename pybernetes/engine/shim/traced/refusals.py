@@ -1,7 +1,5 @@
 """Notes what a real container could do but a traced one cannot, as lines in the file `refused`.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
 If the container then fails, the node agent or the builder shows these lines to the user.
 """
 

@@ -1,7 +1,6 @@
 """A container's view of the files: maps its paths to the host's and back, as mounts would.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
-mounted, so it translates each path in a system call with `Root`.
+Nothing is really mounted, so the tracer translates each path in a system call with `Root`.
 
 For example, with the mounts {"": "/scratch/root", "/data": "/srv/volume"}, the container's
 `/data/a` is `/srv/volume/a` on the host, and its `/bin/sh` is `/scratch/root/bin/sh`. The way back

@@ -1,7 +1,7 @@
 """Copy on write for the files that a container shares with its layers through hard links.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. Without overlayfs, it
-makes the private copy itself, before a system call can change such a file.
+Without overlayfs, the tracer makes the private copy itself, before a system call can change such a
+file. This is called *copying up*.
 
 The file `shared` in the container's scratch directory lists the inode numbers of the shared files,
 once for each name in the image. The numbers stay valid because the layers are locked while the

@@ -1,7 +1,5 @@
 """The states of a traced thread, and the events that change them.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
 A thread is RUNNING until the seccomp filter stops it at a system call. If the tracer answers the
 call itself or leaves it alone, the thread stays RUNNING. If the tracer changes the call, it must
 also see the call return, to restore the registers. The thread is CALLING until then.

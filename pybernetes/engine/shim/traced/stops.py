@@ -1,7 +1,5 @@
 """The tracer's main loop: waits for a thread to stop, handles the stop, and resumes the thread.
 
-The tracer emulates a container with ptrace where the host forbids namespaces.
-
     a thread stops at                the tracer
     a filtered call                  asks the call's handler, and carries out its action
     the return of a changed call     restores the registers (`states.py`)
@@ -9,18 +7,12 @@ The tracer emulates a container with ptrace where the host forbids namespaces.
     an exec                          starts the thread afresh, with the program's credentials
     a signal                         delivers the signal
 
-An action is None to let the call run, an integer to answer it with that result, or a `Rewrite`. A
-rewrite has new arguments, and perhaps an `on_return` function. This function gets the kernel's
-result, and returns the result for the program, or None to have the call repeated. A new argument
-may name one of the tracer's descriptors by its link in /proc. Such a *lent* descriptor is closed
-when the call ends.
+An argument of a `Rewrite` may name one of the tracer's descriptors by its link in /proc. Such a
+*lent* descriptor is closed when the call ends.
 
 Changed arguments, such as paths, need a buffer in the thread's memory. So the tracer turns a
-thread's first such call into an mmap, and then lets the thread repeat the call.
-
-After a change, Linux next stops the thread at the call's return, but gVisor first stops it at the
-entry. Both stops look the same, so the tracer probes: its very first change is always that mmap,
-whose result tells them apart.
+thread's first such call into an mmap, and then lets the thread repeat the call. The tracer's very
+first change is always that mmap, which tells Linux from gVisor (see `states.py`).
 
 A new thread's first stop may arrive before its parent's report of the fork. The thread then stays
 stopped until that report, because its credentials are unknown.

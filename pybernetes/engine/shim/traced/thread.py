@@ -1,8 +1,7 @@
 """A traced thread: what the tracer remembers about it, its registers and its memory.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. When a thread stops
-at a system call, the tracer uses `Thread` to read the call, and to change, skip or repeat it.
-The host may also be gVisor, a sandbox whose ptrace differs from that of Linux in some details.
+When a thread stops at a system call, the tracer uses `Thread` to read the call, and to change, skip
+or repeat it.
 """
 
 import ctypes

@@ -1,8 +1,7 @@
 """Starts a tracer: the calling process becomes one, and its traced child carries on.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. The *shim* is the
-process that supervises a container. A *command* is run in an existing container, as by
-`kubectl exec`. Each process here is the parent of the next:
+A *command* is run in an existing container, as by `kubectl exec`. Each process here is the parent
+of the next:
 
     for a container:   shim -> tracer -> first process
     for a command:     shim -> relay -> tracer -> command
@@ -10,9 +9,6 @@ process that supervises a container. A *command* is run in an existing container
 A container's tracer passes signals on to the first process and exits with it, and the kernel then
 kills the other processes. A command's tracer must stay for the command's background processes,
 until the container exits. So the shim waits for a relay, which exits as soon as the command has.
-
-A *tracee* is a traced process. `Handlers` maps the numbers of system calls to the functions that
-emulate them. A seccomp filter stops a tracee at these calls, and the `StopLoop` runs the handler.
 """
 
 import _thread
@@ -65,7 +61,6 @@ def is_allowed() -> bool:
         _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID})
         os._exit(0 if os.getuid() == PROBE_UID else FAILURE_EXIT_CODE)
 
-    # The CPU architecture must be supported. `succeeds` runs the trial in a forked process.
     return MACHINE in PROCESSORS and namespaces.succeeds(try_tracing)
 
 

@@ -1,5 +1,8 @@
 """Container Device Interface (CDI): applies a vendor's spec files to a container.
 
+CDI gives each device a name. Spec files on the node map a name to *edits* of a container: device
+nodes, mounts and environment variables.
+
 Source: CNCF's container-device-interface, SPEC.md.
 """
 

@@ -15,7 +15,6 @@ def requests(pod: Pod, container: Container) -> Iterator[tuple[str, str]]:
     references = container.resources.claims if container.resources else ()
     for reference in references:
         entry = entries.get(reference.name)
-        # `claim_name` gives no name if the claim is not created yet, or the entry needs none.
         if entry is not None and (name := device_claims.claim_name(pod, entry)):
             yield name, reference.request
     # Extended resources, such as `example.com/gpu`, may be served by one more, generated claim.

@@ -1,8 +1,7 @@
 """`/metrics/cadvisor`: cAdvisor metrics of the node, its pods and their containers. Pure.
 
 Series with an `image` label describe a container, series with only `pod` a whole pod, and series
-with `id="/"` the node. A sample is `(label values, value, timestamp)`; here the timestamp is always
-None, which means now.
+with `id="/"` the node.
 
 Source: cAdvisor, metrics/prometheus.go, with the labels that the kubelet sets.
 """

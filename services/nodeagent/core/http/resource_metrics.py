@@ -23,10 +23,7 @@ LabeledStats = tuple[Sequence[str], Stats]
 
 
 def resource_metrics(summary: Summary) -> Iterator[Family]:
-    """Yield CPU, memory and swap usage of the node, its pods and their containers.
-
-    A `Family` is a metric with its samples. A sample is (label values, value, timestamp or None).
-    """
+    """Yield CPU, memory and swap usage of the node, its pods and their containers."""
     stats_by_scope: dict[str, list[LabeledStats]] = {"node": [((), summary.node)]}
     stats_by_scope["pod"] = [
         ((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in summary.pods

@@ -37,7 +37,6 @@ class VolumeCapacity(NamedTuple):
 def volume_metrics(claims: Mapping[tuple[str, str], VolumeCapacity]) -> Iterator[Family]:
     """Yield the usage metrics of PVCs, which are keyed by namespace and name."""
     for name, help in HELP.items():
-        # Each sample is (label values, value, timestamp); a timestamp of None means now.
         values = [
             (labels, float(getattr(capacity, name)), None) for labels, capacity in claims.items()
         ]

@@ -29,7 +29,6 @@ def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
     """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
     try:
         if ".dockerconfigjson" in data:
-            # `fields` lower-cases the keys, because Go matches JSON keys in any case.
             tree = fields(json.loads(data[".dockerconfigjson"])).get("auths")
         else:
             tree = json.loads(data.get(".dockercfg", b"{}"))

@@ -14,8 +14,7 @@ def node_features(release: Release, *, streams: bool = True) -> tuple[str, ...] 
     """
     if release.disables(GATE):  # the gate NodeDeclaredFeatures
         return None
-    # `required` maps each feature to all the feature gates that it needs, usually including the
-    # gate of its own name. A version works like a gate: `disables("1.36")` is true before 1.36.
+    # Each feature needs all of its gates, usually including the gate of its own name.
     required = {"ExtendWebSocketsToKubelet": ["1.36"]} if streams else {}
     required[POD_RESIZE] = [POD_RESIZE, "PodLevelResources"]
     required[INIT_RESIZE] = [INIT_RESIZE]

@@ -96,7 +96,6 @@ class Registration:
 
         A value of None in `changing_annotations` removes that annotation.
         """
-        # `OWN` lists the well-known labels that a node may set, such as its zone and hostname.
         well_known_labels = {
             key: value for key, value in self.labels.items() if key in node_labels.OWN
         }
@@ -145,7 +144,6 @@ def labels(values: Iterable[str]) -> dict[str, str]:
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"
                 f" begin with one of {domains}, or be one of {allowed}"
             )
-        # Each validator of `names` returns its error messages.
         if errors := (*names.qualified_name(key), *names.label_value(value)):
             raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(errors)}")
         parsed[key] = value

@@ -33,7 +33,7 @@ class Process(NamedTuple):
 
 
 class Run(NamedTuple):
-    """Identifies one execution of a container; each restart is another run."""
+    """Identifies one run of a container."""
 
     uid: str
     """The pod's UID."""

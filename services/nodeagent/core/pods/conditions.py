@@ -1,10 +1,4 @@
-"""Computes the pod conditions that the node agent (our kubelet) owns, for `status.py`. No I/O.
-
-A "run" is one start of a container. An "ending" is the agent's own reason to fail a pod, such as an
-eviction.
-
-A `Report` has all that the status is computed from: `inputs` holds the pod and what the runtime
-shows of it (`observed`), and `plan` holds what the agent has decided to do next.
+"""Computes the pod conditions that the node agent owns, for `status.py`. No I/O.
 
 Source: kubelet, pkg/kubelet/status/generate.go.
 """
@@ -114,9 +108,8 @@ def _sandbox_ready(inputs: Inputs, phase: str) -> _State:
     Kubernetes: `GeneratePodReadyToStartContainersCondition`.
     """
     is_over = phase in ("Succeeded", "Failed")
-    # `shown_sandbox` is None until the sandbox exists and the pod's volumes are mounted.
     is_ready = inputs.shown_sandbox is not None and not is_over
-    if is_ready or inputs.release.disables("1.37"):  # the emulated release is older than 1.37
+    if is_ready or inputs.release.disables("1.37"):
         return _State(is_ready)
     message = "pod sandbox is not ready" if inputs.observed.runs else "no pod sandbox exists"
     return _State(is_true=False, reason="PodSandboxNotReady", message=message)

@@ -1,4 +1,4 @@
-"""Computes the status of one container from its runs: each restart is another run. Pure.
+"""Computes the status of one container from its runs. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
@@ -37,7 +37,7 @@ class Report:
     """The inputs for computing a pod's status."""
 
     inputs: Inputs
-    """The pod, what the runtime shows of it (`observed`), and its probe results (`health`)."""
+    """The inputs of the sync."""
     plan: Plan
     """What the agent has decided for the pod, including why each waiting container waits."""
     node_ip: str
@@ -118,8 +118,6 @@ def _last_reported_if_finished(report: Report, name: str) -> ContainerStatus | N
         *status.ephemeral_container_statuses,
     )
     matching = (entry for entry in reported if entry.name == name and not entry.state.running)
-    # The pod is about to finish if no container will run again (`terminal`), or if the node is
-    # terminating it (`ending`), as in an eviction.
     is_ending = (report.plan.terminal or report.inputs.ending) and not is_deleted
     return next(matching, None) if is_terminal(pod) or is_ending else None
 

@@ -10,13 +10,7 @@ The pod worker calls `decide` in each sync. The first of these cases that applie
 6. Otherwise start, restart and stop each container on its own.
 
 Cases 5 and 6 also start ephemeral containers and apply resizes. In any case, a pod's ResourceClaims
-are unprepared before it gets a terminal phase. A *run* is one execution of a container, so each
-restart is a new run.
-
-`Inputs` has the pod, its sandbox and runs (`observed`), the probe results (`health`), and recent
-failures to start a container or the sandbox (`failures`). Its `ending` is the reason why the node
-terminates the pod, such as an eviction. A `Plan` has the steps to take now, the time of the next
-sync (`recheck_at`), and the pod's final phase (`terminal`), which is "" until that is known.
+are unprepared before it gets a terminal phase.
 
 The plan is recomputed from the current state, so performing part of it and deciding again converges
 on the same result. Source: kubelet, pkg/kubelet/kuberuntime.
@@ -141,7 +135,7 @@ def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
         return True
     for container in spec.containers:  # a container's own policy or rules override the pod's
         run = inputs.observed.newest(container.name)
-        # A container without a recorded exit counts as failed: UNKNOWN_CODE is 137.
+        # A container without a recorded exit counts as failed.
         exit_code = run.exit_code if run and run.finished_at else UNKNOWN_CODE
         if should_restart(container, "Never", exit_code):
             return True

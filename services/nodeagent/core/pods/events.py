@@ -1,8 +1,7 @@
 """The events for a pod's back-offs and its exceeded deadline. Pure.
 
-Each sync of a pod computes a `Plan`. Its `waiting` has the reason and message of each container
-that cannot start, and its `ending` says why the node terminates the pod, if it does. The events
-here follow from those two. Steps such as starting a container emit their own events.
+They follow from a plan's `waiting` and `ending`. Steps such as starting a container emit their own
+events.
 """
 
 from collections.abc import Iterator

@@ -1,6 +1,6 @@
 """What a container runtime reports: a pod's sandbox and containers, and the node's images.
 
-`Observed` is the input of every decision about a pod. A *run* is one execution of a container.
+`Observed` is the input of every decision about a pod.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,6 +16,7 @@ START_ERROR_CODE = 128
 # The reason and exit code of a run whose outcome is not known. Source: kubelet.
 UNKNOWN = "ContainerStatusUnknown"
 UNKNOWN_CODE = 137
+"""The exit code of a run whose real one is not known."""
 
 
 class Phase(Enum):
@@ -65,7 +66,7 @@ class Handler:
 
 @dataclass(frozen=True, slots=True)
 class ContainerRun:
-    """One run of one container; a restart is another run."""
+    """One run of one container."""
 
     name: str
     attempt: int
@@ -92,10 +93,7 @@ class ContainerRun:
     is_lost: bool = False
     """The runtime has no record of this run, which was rebuilt from the pod's status."""
     tracer_limit: str = ""
-    """For a failed run, a warning that names what the tracer has refused to do; otherwise empty.
-
-    The tracer emulates containers with ptrace on hosts that forbid namespaces.
-    """
+    """For a failed run, a warning that names what the tracer has refused to do; otherwise empty."""
 
     @property
     def has_initialised(self) -> bool:

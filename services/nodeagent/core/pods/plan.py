@@ -1,8 +1,4 @@
-"""The inputs and the result of `decide`, which plans each sync of a pod.
-
-A `Plan` is a list of steps, which the pod worker performs, with the facts that the pod's status
-needs. A *run* is one execution of a container.
-"""
+"""The inputs and the result of `decide`, which plans each sync of a pod."""
 
 from collections.abc import Mapping
 from dataclasses import field, fields, replace

@@ -1,7 +1,6 @@
 """Corrects what a runtime reports of a pod after its node's reboot. Pure.
 
-A *run* is one execution of a container, and its `attempt` is the container's restart count at that
-time. After a reboot, the runtime may have lost a run. It may also report success for a run that the
+After a reboot, the runtime may have lost a run. It may also report success for a run that the
 shutdown has cut short. Both kinds get the reason `UNKNOWN` and the nonzero exit code
 `UNKNOWN_CODE`, unless the pod's status says how the lost run ended. `pods/termination.py` applies
 the corrections.

@@ -1,10 +1,10 @@
 """In-place pod resize: feasibility on the node, actions and status. Pure.
 
 A container has three sets of resources. The desired ones are in the pod's spec. The allocated ones
-are what the node has granted, and are kept in the status. The actual ones are in force for its run
-(its current execution). A resize is deferred, and the pod keeps its allocation, while the node
-lacks capacity. If the runtime enforces no limits, requests may still change, since only the
-scheduler uses them; a changed limit is infeasible.
+are what the node has granted, and are kept in the status. The actual ones are in force for its
+current run. A resize is deferred, and the pod keeps its allocation, while the node lacks capacity.
+If the runtime enforces no limits, requests may still change, since only the scheduler uses them; a
+changed limit is infeasible.
 
 Source: KEP-1287, and kubelet, pkg/kubelet/allocation.
 """
@@ -193,7 +193,6 @@ def resize(
         name = container.name
         desired = limits_of(pod, container)
         needs_restart = _needs_restart(pod, container, run, actual[name])
-        # `container_values` converts limits to the values that are written to the cgroup.
         cgroup_differs = run.limits and container_values(run.limits) != container_values(desired)
         enforces_limits = run.limits is not None
         if not enforces_limits and actual[name].limits != container.resources.limits:

@@ -1,9 +1,7 @@
 """Restart policy and CrashLoopBackOff: when an exited or failed container may start again.
 
-A *run* is one execution of a container. `Backoff` delays the restart after a run has exited.
-`Failure` delays the retry of a start that failed, for example because the image is missing. A
-`Reset` is a restart of all containers of a pod, caused by the rule action RestartAllContainers.
-This module does no I/O.
+`Backoff` delays the restart after a run has exited. `Failure` delays the retry of a start that
+failed, for example because the image is missing. This module does no I/O.
 
 Source: kubelet, pkg/kubelet/kuberuntime (doBackOff), client-go's flowcontrol.Backoff, and
 pkg/api/v1/pod/util.go (ContainerShouldRestart).
@@ -133,7 +131,7 @@ def should_restart(container: Container, policy: str, exit_code: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """A container exit that triggered RestartAllContainers."""
+    """A container exit that triggered RestartAllContainers, which restarts the whole pod."""
 
     at: datetime
     late: frozenset[str] = frozenset()

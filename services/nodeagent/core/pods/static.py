@@ -28,7 +28,7 @@ def static_pod(tree: Json, file: str, node_name: str, release: Release = DEFAULT
     """
     if (tree.get("apiVersion"), tree.get("kind")) != ("v1", "Pod"):
         raise ValueError("couldn't parse as pod: apiVersion must be v1, and kind Pod")
-    # `normalise` changes the tree in place, and returns what violates the Pod schema.
+    # This also changes `tree` in place.
     if problems := normalise(scheme.load().types["core.v1.Pod"], tree):
         raise ValueError("; ".join(problem.message for problem in problems))
     meta = tree.setdefault("metadata", {})
@@ -79,7 +79,6 @@ def _references(pod: Pod, release: Release) -> Iterator[str]:
         for source in volume.projected.sources:
             if source.service_account_token:
                 yield "serviceaccounts (via projected volumes)"
-            # `disables("1.37")` is true if the emulated Kubernetes release is older than 1.37.
             if source.cluster_trust_bundle and not release.disables("1.37"):
                 yield "clustertrustbundles"
             if source.pod_certificate and not release.disables("1.37"):

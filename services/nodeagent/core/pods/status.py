@@ -1,7 +1,6 @@
 """Computes the status that the agent reports for a pod, and the patch that writes it. Pure.
 
-A `Report` has the `inputs` of one sync, which include the pod and what the runtime has observed,
-and the `plan` that was made from them. `pods/reporter.py` sends the patch.
+`pods/reporter.py` sends the patch.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go and pkg/kubelet/status.
 """
@@ -67,20 +66,16 @@ def status(report: Report) -> PodStatus:
     )
     phase = pod.status.phase
     if not is_terminal(pod):
-        # `plan.terminal` is "Succeeded" or "Failed" once no container will run again.
         phase = plan.terminal or _live_phase(inputs, init_statuses, main_statuses)
     if phase in ("Succeeded", "Failed"):
         init_statuses, main_statuses = _terminate_waiting(pod, init_statuses, main_statuses)
-    # `observed.sandbox` is the sandbox that exists. `shown_sandbox` is the same one, but None until
-    # the pod's volumes are mounted, because a kubelet would create it only then.
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = (
         report.resize.pending  # the resize is deferred or infeasible
         or report.resize.changes  # containers have yet to get their new resources
         or report.resize.error  # the pod's own cgroup could not be updated
     )
-    # `plan.ending` says why the node terminates the pod, as in an eviction. Without it, the last
-    # reason and message stay for as long as the phase does.
+    # Without an ending, the last reason and message stay for as long as the phase does.
     last_cause = pod.status if phase == pod.status.phase else PodStatus()
     cause = plan.ending or last_cause
     return PodStatus(

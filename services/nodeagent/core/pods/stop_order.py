@@ -48,12 +48,11 @@ def terminate(inputs: Inputs, terminal: str) -> Plan:
     pod = inputs.pod
     if not pod.spec.containers:  # an orphaned pod, of which only the UID is known
         return Plan(finished=True)
-    # `ending` is set if the node itself ends the pod, as by eviction. It may cap the grace period.
     grace_max_s = inputs.ending.grace_s if inputs.ending else None
     if steps := stop_steps(pod, inputs.observed, grace_max_s):
         return Plan(steps, terminal=terminal)
     # No container runs any more. A pod that has ended but is not deleted only loses its network. A
-    # deleted pod loses its sandbox, and is then `finished`: ready to be cleaned up.
+    # deleted pod loses its sandbox too.
     if terminal and pod.metadata.deletion_timestamp is None:
         has_network = inputs.observed.sandbox is not None
         return Plan((ReleaseNetwork(),) if has_network else (), terminal=terminal)

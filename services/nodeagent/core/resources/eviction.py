@@ -1,7 +1,6 @@
 """Selects the pods to evict, for node pressure or for exceeding their own storage limits. Pure.
 
-A threshold is *due* once it has been met for its grace period (`pressure.py`). `has_image_fs` means
-that images and writable layers are on a file system of their own.
+`has_image_fs` means that images and writable layers are on a file system of their own.
 
 Source: Kubernetes, pkg/kubelet/eviction (helpers.go, eviction_manager.go).
 """
@@ -137,7 +136,7 @@ def for_limits(pod: Pod, pod_stats: PodStats, *, has_image_fs: bool = False) -> 
     if is_critical(pod):
         return None
     used_bytes_by_volume = {volume.name: volume.used_bytes or 0 for volume in pod_stats.volumes}
-    # The pod's total limit. With `partly`, a container without a limit counts as zero.
+    # A container without a limit counts as zero.
     limit = limited(pod.spec, partly=True).get(STORAGE)
     if text := empty_dir_violation(pod, used_bytes_by_volume):
         return Eviction(pod, text, "emptydirfs.limit")
@@ -169,8 +168,7 @@ def has_dead_containers(pod: Pod, observed: Observed) -> bool:
     durable record, and without them it would run again.
     """
     is_over = is_terminal(pod) and observed.sandbox is None and not observed.running()
-    # `observed` is what the runtime has of the pod. A run is one start of a container; a "lost" run
-    # is known only from the pod's status, so it takes no space.
+    # A lost run takes no space.
     has_runs = any(not run.is_lost for runs in observed.runs.values() for run in runs)
     return is_over and has_runs and not is_static(pod)
 

@@ -1,8 +1,5 @@
 """Formats and parses the interface files of cgroup v1 and v2. Pure.
 
-`Values` has the desired settings of a cgroup. There, None leaves a setting unchanged, and a CPU,
-memory or PID limit of 0 means unlimited.
-
 Source: the kernel's Documentation/admin-guide/cgroup-v1 and cgroup-v2.rst; for weights
 github.com/opencontainers/cgroups, utils.go.
 """

@@ -1,9 +1,10 @@
 """Node pressure: which thresholds are met, since when, and whether to evict pods. Pure.
 
-A condition is reported as soon as a threshold is met, and for a transition period afterwards. Pods
-are evicted once a threshold has been met for its grace period, until the minimum reclaim is
-reached. A "signal" is a measured resource, such as `memory.available`. A threshold is "met" when
-less than its minimum is available. Its "minimum reclaim" is how much more must be freed.
+A condition is reported as soon as a threshold is met, and for a transition period afterwards. A
+threshold is *due* once it has been met for its grace period. Pods are then evicted until the
+minimum reclaim is reached. A "signal" is a measured resource, such as `memory.available`. A
+threshold is "met" when less than its minimum is available. Its "minimum reclaim" is how much more
+must be freed.
 
 Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
 """
@@ -126,7 +127,6 @@ def _is_met(
     observed = availability.get(threshold.signal)
     if observed is None:
         return False
-    # An amount may be a percentage, which `of` resolves against the capacity.
     minimum = threshold.minimum.of(observed.capacity)
     margin = threshold.reclaim.of(observed.capacity) if reclaim else 0
     return observed.available < minimum + margin

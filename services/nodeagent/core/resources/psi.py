@@ -13,7 +13,7 @@ _NANOS_PER_MICRO: Final = 1000
 _NONE: Final = PsiData(total=0, avg10=0.0, avg60=0.0, avg300=0.0)
 
 Stalls = Mapping[str, PsiStats]
-"""PSI statistics by resource, omitting resources that the kernel does not report."""
+"""PSI statistics by resource (cpu, memory, io), omitting those that the kernel does not report."""
 
 
 def stalls_of(contents: Mapping[str, str]) -> Stalls:

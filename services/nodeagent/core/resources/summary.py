@@ -1,8 +1,6 @@
 """Builds the response of the kubelet's Summary API from what `node/statistics.py` measures.
 
 This module does no I/O. The dataclasses here are its inputs; the `...Stats` types are the API's.
-`Usage` holds CPU, memory and process counters. `Stalls` holds the kernel's pressure stall
-information (PSI) under the keys "cpu", "memory" and "io".
 
 Source: Kubernetes, pkg/kubelet/stats (cri_stats_provider.go, helper.go).
 """

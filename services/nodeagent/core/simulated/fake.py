@@ -1,7 +1,7 @@
 """Applies the behaviour of simulated pods to the pods of the fake runtime. Pure.
 
-The fake runtime runs no programs, but has a real node agent. A pod's `Behaviour` says when it
-starts, becomes ready or fails, and this module edits the inputs of the agent's decisions to match.
+The fake runtime has a real node agent, so this module edits the inputs of that agent's decisions to
+match a pod's `Behaviour`.
 
 Differs from simulated nodes: the pods of Jobs and of Helm hooks finish by default.
 """
@@ -80,7 +80,7 @@ def apply_behaviour(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlo
         # A failure without a reason makes the agent wait before it creates the sandbox.
         failures[SANDBOX] = Failure(reason="", message="", retry_at=start)
     health = dict(inputs.health)
-    # A "run" is one attempt to run a container. Keep it unready until its configured delay is over.
+    # Keep a run unready until its configured delay is over.
     for run in observed.running():
         if run.name in health and behaviour.of(run.name, run.attempt).ready_after_s:
             is_ready = health[run.name].ready and ready_at(run, behaviour) <= now

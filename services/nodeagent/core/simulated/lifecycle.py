@@ -4,10 +4,7 @@ It runs the real agent's decisions on in-memory containers. All state is in the 
 restarted process resumes where the previous one stopped.
 
 `advance` rebuilds the containers from the status. Then it asks `decide` for steps and applies them,
-until there are none or the pod's `Behaviour` delays them. A *run* is one execution of a container.
-
-A `Behaviour` is the script of the simulation: how long containers take to start, become ready,
-exit and stop, and whether they fail.
+until there are none or the pod's `Behaviour` delays them.
 """
 
 import math
@@ -209,7 +206,6 @@ def exits(
     init_names = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
     main_names = {container.name for container in pod.spec.containers}
     for run in observed.running():
-        # `of` returns the container's own rule, or else the pod's `behaviour` itself.
         of_container = behaviour.of(run.name, run.attempt)
         has_own_rule = of_container is not behaviour
         if not has_own_rule and run.name in init_names:  # by default it succeeds at once

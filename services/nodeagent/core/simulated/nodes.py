@@ -1,4 +1,4 @@
-"""Builds and repairs the Node objects of simulated nodes, which run no containers. Pure.
+"""Builds and repairs the Node objects of simulated nodes. Pure.
 
 The configuration file describes *groups* of identical nodes, which are named `GROUP-INDEX`.
 """
@@ -130,7 +130,6 @@ def autoscaled_node(group: Group, index: int, release: Release = DEFAULT) -> Jso
     capacity = group.full_capacity
     del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
     status: Json = {"capacity": capacity, "allocatable": capacity}
-    # `streams=False`: a simulated node does not declare exec, attach or port-forward features.
     if features := node_features(release, streams=False):
         status["declaredFeatures"] = [*features]
     return {**tree, "status": status}

@@ -1,8 +1,4 @@
-"""Recovers a simulated pod's state from its status, the only place where it is stored.
-
-A simulated pod has no real processes. `Observed` is what a container runtime would report about it:
-its sandbox, and the *runs* of its containers. A run is one execution, from start to exit.
-"""
+"""Recovers a simulated pod's state from its status, the only place where it is stored."""
 
 from dataclasses import replace
 from datetime import datetime
@@ -33,7 +29,7 @@ def observed_of(pod: Pod) -> Observed:
 
 
 def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
-    """Return the last two runs (executions) that a container's status shows, oldest first."""
+    """Return the last two runs that a container's status shows, oldest first."""
     newest = status.state
     before = status.last_state
     if newest.waiting is not None:  # waiting to restart, so lastState is the newest run

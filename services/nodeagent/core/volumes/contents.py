@@ -1,8 +1,6 @@
 """Resolves each volume of a pod to a description of what the node must set up. Pure.
 
-Such a description is called the volume's *content*. It is `Empty` for an emptyDir, `Host` for a
-path on the host, `Remote` for NFS, `Csi`, `Image`, or `Written` for files that the agent writes
-itself, such as those of a ConfigMap.
+Such a description is called the volume's *content*; `kinds.py` has its types.
 """
 
 import hashlib
@@ -50,8 +48,7 @@ def contents(
 ) -> Iterator[Content]:
     """Yield the resolved content of each of a pod's `used_volumes`.
 
-    `references` has the objects that the pod refers to. Raises NotMounted, a kind of ConfigError,
-    for a volume that is not available yet.
+    Raises NotMounted, a kind of ConfigError, for a volume that is not available yet.
 
     `is_mounted` says that the volumes are already set up. A `Written` volume that cannot be
     resolved is then yielded with its `error` set instead, so that its existing files stay.
@@ -134,7 +131,7 @@ def _memory_limit(pod: Pod) -> int:
         return int(quantity.parse(pod.spec.resources.limits["memory"]))
     if not all(container.resources.limits.get("memory") for container in pod.spec.containers):
         return 0
-    # With `partly`, an init container without a limit counts as zero, not as unlimited.
+    # An init container without a limit counts as zero, not as unlimited.
     return limited(pod.spec, partly=True).get("memory", 0)
 
 

@@ -81,7 +81,6 @@ def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[st
 def _sub_path(mount: VolumeMount, variables: Mapping[str, str]) -> str:
     if not mount.sub_path_expr:
         return relative_path(mount.sub_path)
-    # `REFERENCE` matches `$(NAME)`, and the escape `$$`.
     matches = REFERENCE.finditer(mount.sub_path_expr)
     names = [match["name"] for match in matches if not match["escaped"]]
     if missing := sorted({name for name in names if not variables.get(name)}):

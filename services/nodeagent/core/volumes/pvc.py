@@ -1,7 +1,4 @@
-"""Resolves a pod's PVC to a description of what to mount, or to a reason to wait. Pure.
-
-The description is a `Host` (hostPath), `Local`, `Remote` (NFS) or `Csi`. In each, `name` is the pod
-volume's name, and `volume` is the PV's name. `References` holds the PVCs and PVs already fetched.
+"""Resolves a pod's PVC to the `Content` to mount, or to a reason to wait. Pure.
 
 Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """

@@ -1,8 +1,6 @@
 """Computes the files of configMap, secret, downwardAPI and projected volumes.
 
-The node agent writes these volumes itself, and a `Written` is the name and the files of one. This
-module does no I/O. `references` holds what was fetched for the pod beforehand: ConfigMaps, Secrets,
-tokens and certificates. `ips` are the host's IP and the pod's, for the downward API.
+This module does no I/O. `ips` are the host's IP and the pod's, for the downward API.
 
 Source: Kubernetes pkg/volume/configmap, secret, downwardapi, projected.
 """
@@ -116,7 +114,7 @@ def _projected_files(
     ips: tuple[str, str],
 ) -> Iterator[File]:
     """Yield the files of one source. `source_id` is its volume's name and its index there."""
-    user = fs_user(pod)  # the runAsUser that all containers share, or None
+    user = fs_user(pod)
     # Credentials can be private only if the pod names the user or group that must read them.
     has_known_reader = user is not None or fs_group(pod) is not None
     credentials_mode = PRIVATE_MODE if has_known_reader else mode

@@ -91,7 +91,7 @@ class CriClient:
             self._pids.pop(id, None)
         limits = limits_of(response.status.resources.linux)
         run = run_of(response.status, self.runtime, self._pids.get(id, 0), limits)
-        return with_verified_pid(run, id)  # drops a PID that is not a process of this container
+        return with_verified_pid(run, id)
 
     async def has_terminal(self, id: str) -> bool:
         """Return whether a container has a TTY."""

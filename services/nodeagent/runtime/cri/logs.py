@@ -1,7 +1,6 @@
 """The log files that a CRI runtime writes, in the same format as the process runtime's.
 
-The path is ROOT/uid/container/attempt/log; rotated files are log.1, log.2 and so on. A *run* is one
-execution of a container, which the pod's UID, the container's name and the attempt identify.
+The path is ROOT/uid/container/attempt/log; rotated files are log.1, log.2 and so on.
 """
 
 import asyncio

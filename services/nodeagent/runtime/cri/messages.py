@@ -1,8 +1,5 @@
 """Builds and parses the CRI messages for sandboxes and containers. Pure.
 
-`pb` holds CRI's protobuf types. Types without that prefix, such as `ContainerConfig`, are the node
-agent's own, and `node` is the agent's configuration.
-
 Source: kubelet, pkg/kubelet/kuberuntime (kuberuntime_sandbox.go, security_context.go).
 """
 
@@ -116,7 +113,7 @@ def container_config(
 
 def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResources:
     """Convert limits to CRI resources."""
-    values = container_values(limits)  # in the units of cgroups
+    values = container_values(limits)
     return pb.LinuxContainerResources(
         cpu_shares=values.shares or 0,
         cpu_quota=values.quota_us or 0,

@@ -1,9 +1,6 @@
 """The CRI runtime: a client of containerd, CRI-O or another runtime of this machine.
 
 Labels record ownership, so a restarted agent finds its containers and agents can share a runtime.
-A *run* is one execution of a pod's container, which is a container of its own in CRI. Throughout,
-`uid` is a pod's UID, and `name` is the name of a container in that pod.
-`checked_call` turns a failed RPC into a StartError with the given reason.
 """
 
 import asyncio
@@ -92,7 +89,7 @@ class CriRuntime(ContainerRuntime):
         )
         runtime_config = orjson.loads(status.info.get("config", "{}"))
         self._images.sandbox_image = runtime_config.get("sandboxImage", "")
-        self.folder = await self._images.folder()  # where images and writable layers are stored
+        self.folder = await self._images.folder()
         await self._sandboxes.start(status)
         self.uses_bridge = self._sandboxes.uses_bridge
         self.uses_pod_cgroups = not self._sandboxes.uses_systemd
@@ -166,7 +163,7 @@ class CriRuntime(ContainerRuntime):
             config=cri_config,
             sandbox_config=self._sandboxes.describe(pod, sandbox.metadata.attempt),
         )
-        # `finish` defers cancellation, so that a created container is not left unstarted.
+        # A cancellation must not leave a created container unstarted.
         await finish(self._create_and_start(request, config.log_link))
 
     async def _create_and_start(
@@ -187,7 +184,6 @@ class CriRuntime(ContainerRuntime):
                 await self._remove_container(container_id)
             raise
         if log_link:
-            # `add` prepares the link's directory, and `renew` points the link at the log file.
             await in_thread(log_links.add, log_link, container_id)
             log_file = Path(request.sandbox_config.log_directory, request.config.log_path)
             await in_thread(log_links.renew, log_link, log_file)

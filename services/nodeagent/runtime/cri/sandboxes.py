@@ -1,11 +1,8 @@
 """Creates, observes and removes pod sandboxes in a CRI runtime, such as containerd.
 
-If the runtime has no network of its own, we install a stub CNI plugin, which only reports the
-address that the agent has recorded for the pod. The agent itself then joins the pod's network
-namespace to the node's Linux bridge.
+If the runtime has no network of its own, we install the CNI plugin of `network.py`.
 
-`SandboxFiles` keeps each pod's `SandboxConfig`, hosts file and resolv.conf on disk. A dead sandbox
-is kept with its containers, to preserve their logs and exit codes.
+A dead sandbox is kept with its containers, to preserve their logs and exit codes.
 """
 
 import asyncio
@@ -121,7 +118,7 @@ class CriSandboxes:
             pod_sysctls = {normalize(name): value for name, value in pod.sysctls.items()}
             pod = replace(pod, sysctls=defaults | pod_sysctls)
         try:
-            await finish(self._run_sandbox(pod))  # a cancellation waits until this has finished
+            await finish(self._run_sandbox(pod))
         except ProcessLookupError as error:  # the new sandbox's process has already exited
             raise StartError("FailedCreatePodSandBox", str(error)) from error
 

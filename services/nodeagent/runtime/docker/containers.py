@@ -41,10 +41,7 @@ class DockerContainers:
         return dict(await self._docker.containers.container(id).show())
 
     async def create(self, tree: Mapping[str, Any], name: str) -> str:
-        """Create and start a container; return its ID. Raises DockerError or TimeoutError.
-
-        `tree` is the JSON body of Docker's create request.
-        """
+        """Create and start a container; return its ID. Raises DockerError or TimeoutError."""
         async with asyncio.timeout(CREATE_TIMEOUT_S):
             container = await self._docker.containers.create(dict(tree), name=name)
             await container.start()

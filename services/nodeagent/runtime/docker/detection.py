@@ -4,8 +4,7 @@ The agent must be root, and Docker Engine must run as root, on this machine and 
 namespace. That is because the agent connects each pod sandbox to the network bridge itself, and
 finds the sandbox by the PID that the engine reports.
 
-Otherwise the choice is `process`, our built-in runtime. A `Restriction` holds the cause and a
-suggested fix, for the user.
+Otherwise the choice is the process runtime.
 """
 
 import asyncio

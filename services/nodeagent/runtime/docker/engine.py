@@ -153,7 +153,6 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
 
 async def remove_network(docker: Docker, bridge: str) -> None:
     """Remove the cluster's network, unless pods of other nodes run in it."""
-    # The label CLUSTER marks this cluster's containers with the name of its bridge.
     if any(entry["State"] == "running" for entry in await find(docker, {CLUSTER: bridge})):
         return
     with suppress(DockerError):  # already removed

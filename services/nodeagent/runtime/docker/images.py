@@ -99,7 +99,7 @@ class DockerImages:
         from another blob. A container still gets the image's configuration.
         """
         if id not in self._users:
-            # `finish` defers cancellation, so that the temporary container is removed.
+            # The temporary container must be removed even after a cancellation.
             self._users[id] = await finish(self._read_user_from_container(id))
         return self._users[id]
 
@@ -153,7 +153,7 @@ class DockerImages:
         from pybernetes.engine.images.archives import load  # imported lazily: few nodes need it
         from pybernetes.engine.images.store import UnpackingStore
 
-        store = UnpackingStore(directory, REAL_OWNERS)  # files get their owners with chown
+        store = UnpackingStore(directory, REAL_OWNERS)
         _algorithm, _, digest = id.partition(":")
         name = f"localhost/volume:{digest}"
         await in_thread(store.open, may_share=False)

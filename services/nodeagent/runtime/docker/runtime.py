@@ -1,15 +1,7 @@
 """The Docker runtime.
 
-A pod is a pause container that owns the network, IPC and hostname, which the pod's containers join.
 Labels record ownership, so a restarted agent finds its containers. All node agents of a cluster
 share one Docker network, and each allocates addresses from its own /24.
-
-The methods are documented in `ContainerRuntime`. A *run* is one execution of a pod's container,
-which is a Docker container of its own. An `entry` is an item of Docker's list of containers.
-A `tree` is the JSON body of a request to Docker. `POD`, `NAME` and `ATTEMPT` are the keys
-of the Docker labels that hold a run's pod UID, container name and restart count.
-
-`self._files` manages each pod's directory on the host.
 """
 
 import asyncio
@@ -159,7 +151,6 @@ class DockerRuntime(ContainerRuntime):
         while True:
             try:
                 await self._follow_events()
-            # `fault` says why the runtime is unavailable; it is empty while the runtime is healthy.
             except (DockerError, aiohttp.ClientError, OSError) as error:
                 if not self.fault:  # once per outage, during which the error changes
                     log.warning("Docker event stream interrupted", why=str(error), fix=OUTAGE_FIX)
@@ -203,7 +194,6 @@ class DockerRuntime(ContainerRuntime):
                 # A container that was only created is no run, unless its start has failed.
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
-                    # The run keeps its PID only if that really is a process of this container.
                     runs.append(with_verified_pid(run, entry["Id"]))
             except DockerError as error:
                 if error.status != NOT_FOUND:
@@ -225,8 +215,7 @@ class DockerRuntime(ContainerRuntime):
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> None:
-        pod = self._files.load(uid)  # the SandboxConfig, saved when the sandbox was created
-        # The `refuse_` functions raise StartError if the security context cannot be satisfied.
+        pod = self._files.load(uid)
         refuse_apparmor(config)
         seccomp = seccomp_text(self._node_config, config.security.seccomp)
         image = await self._pulls.ensure(self._images, config, emit)
@@ -250,7 +239,6 @@ class DockerRuntime(ContainerRuntime):
             if config.target:  # an ephemeral container joins its target's PID namespace
                 target = await self._containers.running_id(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
-            # `finish` defers a cancellation until the call has ended.
             await finish(self._create_and_link_log(tree, docker_name, config.log_link))
         except DockerError as error:  # a container that failed to start stays, with the error
             raise StartError("RunContainerError", error.message) from error

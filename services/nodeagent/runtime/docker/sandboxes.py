@@ -1,8 +1,7 @@
 """The pod sandboxes of the Docker runtime: one pause container for each pod.
 
-Docker (the "engine") starts the pause container without a network, and we connect its network
-namespace to the node's bridge. An `entry` is an item of the engine's container list, and `uid` is
-the UID of a pod.
+Docker starts the pause container without a network, and we connect its network namespace to the
+node's bridge.
 """
 
 import socket
@@ -71,7 +70,7 @@ class DockerSandboxes:
             pod = replace(pod, cgroup="")
         self._files.save(pod)
         try:
-            await finish(self._start_and_connect(pod))  # a cancellation waits for this to finish
+            await finish(self._start_and_connect(pod))
         except DockerError as error:
             raise StartError("FailedCreatePodSandBox", error.message) from error
         except ProcessLookupError as error:

@@ -1,6 +1,5 @@
-"""Builds and parses the Docker API's JSON ("trees") for sandboxes and containers.
+"""Builds and parses the Docker API's JSON for sandboxes and containers.
 
-A sandbox is a pod's pause container, whose namespaces the pod's other containers join.
 Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurityOpt).
 """
 
@@ -28,6 +27,7 @@ POD = "pybernetes.pod-uid"
 NAME = "pybernetes.container"
 """Its value is the container's name in its pod. A sandbox lacks this label."""
 ATTEMPT = "pybernetes.attempt"
+"""Its value is the run's attempt number."""
 PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 """Mount propagation modes in Docker's terms.
 

@@ -1,5 +1,10 @@
 """The process runtime, which needs neither Docker nor containerd. `runtime.py` is its entry.
 
-It runs containers with `pybernetes.engine`, where each is a process under its own supervising
-process, called its shim.
+It runs containers with `pybernetes.engine`, whose docstring explains shims, specs and modes. A run
+is one of the engine's `Container`s. The runtime adds what a pod's containers share
+(`pod_namespaces.py`), and keeps all of a pod's state in a directory (`files.py`).
+
+A *pause* process holds the PID namespace that a pod's containers share. The *holder* is the process
+that holds a rootless cluster's namespaces (`network_holder.py`). Without one, the pods of a
+rootless node share the host's network.
 """

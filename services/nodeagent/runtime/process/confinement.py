@@ -29,13 +29,11 @@ def with_security(
     """Return `spec` with the container's security context.
 
     Raises StartError if it is not allowed.
-
-    `node` is the node agent's configuration, and `sandbox` is the stored record of the pod.
     """
     security = config.security
-    refuse_root(_sandbox_config(sandbox), config, image_user=spec.user)  # enforces runAsNonRoot
-    refuse_apparmor(config)  # raises if the container needs AppArmor and the host lacks it
-    seccomp_json = seccomp_text(node, security.seccomp)  # empty unless it is a Localhost profile
+    refuse_root(_sandbox_config(sandbox), config, image_user=spec.user)
+    refuse_apparmor(config)
+    seccomp_json = seccomp_text(node, security.seccomp)
     granted = granted_capabilities(config)
     try:
         if security.seccomp == RUNTIME_DEFAULT:

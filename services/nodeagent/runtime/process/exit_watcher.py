@@ -1,7 +1,6 @@
 """Notices when containers of the process runtime exit, without polling.
 
-Each *run* (one execution of a container) has a supervising process, its *shim*, which exits after
-it. The event loop watches a descriptor that becomes readable at the shim's exit.
+A run's shim exits after it, and the event loop watches a descriptor that then becomes readable.
 """
 
 import asyncio

@@ -6,10 +6,6 @@
 - `pods/UID/ports/`: the addresses that its traced containers have bound
 - `pods/UID/volume-layers/`: an empty file for each layer of its image volumes
 - `pods/UID/containers/NAME/ATTEMPT/`: a run, which is one of `pybernetes.engine`'s containers
-
-A *run* is one execution of a container. A *traced* container runs under a system call tracer,
-because the host forbids namespaces. A *pause* process holds a PID namespace that a pod's containers
-share, and like each container it has a supervising process, its *shim*.
 """
 
 import os

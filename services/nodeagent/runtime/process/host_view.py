@@ -93,10 +93,7 @@ AGENT_ROOTS_TTL_S: Final = 5.0
 
 
 def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
-    """Return the engine's spec of a container, with the hidden, shared and masked paths added.
-
-    `node` has the node agent's settings, and `config` the container's command and environment.
-    """
+    """Return the engine's spec of a container, with the hidden, shared and masked paths added."""
     is_privileged = config.security.privileged
     # Without namespaces of its own, a container sees all of the host except the masked paths.
     if not spec.mode.has_namespaces:

@@ -3,12 +3,11 @@
 They are unpacked in `pybernetes.engine`'s image store, which other nodes and commands use at the
 same time. So a container's layers are *locked* against removal, and *checked* for damaged files.
 
-A container may also run without its image, on the host's files. The flag `--images` sets the mode:
-`always`, `never` or `auto`. With `auto`, the image is used if it is present, if the container has
-no command, or if the host lacks that command.
+The flag `--images` decides whether a container runs on its image or on the host's files (see
+`core/images/sources.py`).
 
-`Pulls.ensure` applies a container's imagePullPolicy and emits the events. It calls back into
-`LocalImages`, through `_ContainerImageView`, to find or pull the image.
+`Pulls` applies the imagePullPolicy, and calls back into `LocalImages` through
+`_ContainerImageView`.
 """
 
 import asyncio
@@ -189,17 +188,14 @@ class LocalImages:
                     break  # otherwise the image was just removed, and is pulled again
             except DamagedImage as error:
                 emit("ImageDamaged", f'Container image "{config.image}": {error.strerror}')
-        self.store.use(image)  # updates the time of last use
+        self.store.use(image)
         name = reference_of(config.image)
         if name.digest:
             # Images without a name get removed, so store `repository@digest` as a name.
             await in_thread(self.store.tag, image, [str(name)])
-        # A file's owner is either real (chown) or *recorded* in an extended attribute. The image is
-        # usable if this node works with records, or if the layers have real owners.
         if self.store.owners.are_recorded or not is_recorded(self.store.layer(image.layers[0])):
             return image
-        # The image was unpacked for containers emulated with ptrace, which keep the files' owners
-        # only in extended attributes. This node runs real containers, so it needs real owners.
+        # The image was unpacked for traced containers, but this node needs real owners.
         from pybernetes.engine.images.layers import ensure_real
 
         try:
@@ -247,8 +243,6 @@ class LocalImages:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = reference_of(config.image)
         stored = self.store.find(str(name))
-        # `stored.keys` are hashes of the credentials that have pulled the image. They are compared
-        # with the pod's logins for the image's registry.
         is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
         return stored if is_allowed else None
 
@@ -298,8 +292,8 @@ class LocalImages:
 
     def _flush_and_tidy(self) -> None:
         self.store.flush()
-        self.store.tidy()  # removes nameless images and unused layers
-        self.store.layers.migrate()  # upgrades the layers that older releases unpacked
+        self.store.tidy()
+        self.store.layers.migrate()
 
     def _run_in_background(self, chore: Callable[[], None]) -> None:
         """Run a slow job in a daemon thread, unless the same job is already waiting to run.

@@ -1,9 +1,4 @@
-"""Chooses a container's mode: the isolation that it gets from `pybernetes.engine`.
-
-- ROOT: namespaces that the host's root creates.
-- USER: namespaces inside a user namespace, on a rootless node.
-- TRACED: no namespaces; a system call tracer emulates the image and the volumes.
-- PLAIN: an ordinary process on the host's file system.
+"""Chooses a container's `Mode`: the isolation that it gets from `pybernetes.engine`.
 
 A `restriction` says why the host forbids namespaces; None means that it allows them.
 """
@@ -40,7 +35,6 @@ def mode_of(
     if not node.is_rootless:
         return ROOT
     can_be_traced = can_trace and has_own_root
-    # `is_root` includes root of a user namespace, whereas `is_host_root` does not.
     if config.security.privileged and not (is_root() or can_be_traced):
         # A restriction is reported first, because the error below suggests `pybernetes up --full`,
         # which would not help on such a host.

@@ -4,8 +4,7 @@ The process runtime creates the namespaces here. Docker and CRI runtimes create 
 `join_namespace` connects. If a node has a network namespace of its own, that is attached to the
 bridge like a pod's, and the node's pods are attached to it (`node_routing.py`).
 
-A *rootless* cluster runs without root, in user and network namespaces of its own. Its nodes have
-addresses in 127/8, which Linux normally allows only on `lo`.
+The nodes of a rootless cluster have addresses in 127/8, which Linux normally allows only on `lo`.
 
 MAC addresses are deterministic: the bridge's derives from its name and a pod's or node's from its
 IP address, so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds;

@@ -73,7 +73,7 @@ def _set_up(bridge: str, gateway: IPv4Interface, services: str) -> None:
     with Netlink() as links:
         network.route_loopback_addresses(links)  # a rootless cluster's addresses are in 127/8
         for cidr in {services, on_loopback(services)}:
-            links.own_network(IPv4Network(cidr))  # makes every Service IP a local address
+            links.own_network(IPv4Network(cidr))  # for the Service IPs
     network.ensure_bridge(bridge, gateway, is_on_host=False)
 
 

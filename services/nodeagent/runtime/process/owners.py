@@ -54,7 +54,6 @@ async def adapt_owners(
     PVs are converted in place. Image layers are replaced in the spec by converted copies, which
     stay locked until `locks` is closed. Raises StartError.
     """
-    # An ID beyond those that the namespace maps is replaced by the highest mapped one.
     user = Ids(user_namespace.nearest_uid(spec.uid or 0), user_namespace.nearest_gid(spec.gid or 0))
     if user.uid == 0:  # root may use the files of every user
         return spec
@@ -67,7 +66,6 @@ async def adapt_owners(
     old_owner = ROOT if wants_real_ids else user
     new_owner = user if wants_real_ids else ROOT
     try:
-        # `provisioned` is the directory of the dynamically provisioned local PV behind a mount.
         volumes = {Path(mount.provisioned) for mount in mounts if mount.provisioned}
         mismatched = [
             volume

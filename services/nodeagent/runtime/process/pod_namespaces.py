@@ -3,8 +3,8 @@
 What a pod gets depends on the node:
 
 - As root, the agent creates the pod's network, IPC and, if requested, user and PID namespaces.
-- In a rootless cluster with a pod network, the *holder* process creates the network namespace
-  (`network_holder.py`). An agent inside the cluster's user namespace adds the IPC and PID ones.
+- In a rootless cluster with a pod network, the holder creates the network namespace. An agent
+  inside the cluster's user namespace adds the IPC and PID ones.
 - On any other rootless node, pods get no namespaces, and share the host's network.
 
 If the node has its own network namespace (`node_network.py`), hostNetwork pods get that one, and
@@ -85,7 +85,7 @@ class PodNamespaces:
             if self.node_network is not None and pod.host_network:
                 record |= await in_thread(self.node_network.share, files.netns)
             if self._may_mount and not pod.host_ipc:
-                await in_thread(create_shared, files)  # the IPC namespace and /dev/shm
+                await in_thread(create_shared, files)
                 record |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
             if pod.sysctls:
                 await in_thread(set_sysctls, files, pod.sysctls)
@@ -95,8 +95,6 @@ class PodNamespaces:
         if self.node_network is not None:
             record["node_network_id"] = self.node_network.id
         if pod.share_processes and self._may_mount and not pod.host_pid:
-            # A pause process holds the shared PID namespace. `finish` defers cancellation until the
-            # call has completed.
             record["pause"] = await finish(self._engine.pause(files.path))
         return record
 
@@ -106,7 +104,7 @@ class PodNamespaces:
         outer_end = self._outer_end_of(pod.uid)
         await self._remove_network(files, outer_end)
         if not pod.host_users:
-            root_uid = first_user(pod.ip)  # the host UID of the pod's root, derived from its IP
+            root_uid = first_user(pod.ip)
             try:
                 await finish(self._engine.make_users(files.path, root_uid))
             except engine_spec.StartError as error:
@@ -142,7 +140,7 @@ class PodNamespaces:
         if self._may_mount:
             await in_thread(remove_shared, files)
         if pause_pids := files.pause_pids():
-            shim_pid, _ = pause_pids  # the shim is the process that supervises the pause process
+            shim_pid, _ = pause_pids
             await terminate(shim_pid, grace_s=0)
 
     async def _remove_network(self, files: PodFiles, outer_end: OuterEnd | None) -> None:

@@ -1,10 +1,6 @@
 """The process runtime on a rootless node: its pod network, and warnings about what pods lack.
 
-The agent cannot create networks itself. It asks the *holder*, the process that owns the cluster's
-namespaces (`network_holder.py`). Without a holder, pods share the host's network.
-
-`PodFiles` has the paths in a pod's directory. A *traced* container is emulated with ptrace, on a
-host that forbids namespaces.
+The agent cannot create networks itself, so it asks the holder.
 """
 
 import os
@@ -84,7 +80,6 @@ def limitations(
     mode: Mode, sandbox: SandboxRecord, config: ContainerConfig
 ) -> Iterator[tuple[str, str]]:
     """Yield an event's reason and message for each setting that a container gets only in part."""
-    # Sharing needs a pause process, which holds the pod's PID namespace.
     if mode.is_rootless and sandbox.get("share_processes") and not sandbox.get("pause"):
         text = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
         yield "ProcessNamespaceNotShared", text

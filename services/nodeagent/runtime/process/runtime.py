@@ -1,15 +1,4 @@
-"""The process runtime: runs pods on our own container engine (`pybernetes.engine`).
-
-It adds what a pod's containers share (`pod_namespaces.py`), and chooses each container's image and
-its *mode* of isolation (`modes.py`). The methods are documented in `ContainerRuntime`.
-
-A *run* is one execution of a container, supervised by a process called its *shim*. On a rootless
-node, pods share the host's network unless the cluster has a *holder* process with namespaces of its
-own (`network_holder.py`). Where a *restriction* of the host forbids namespaces altogether,
-containers may be *traced*: a system call tracer emulates their image, volumes and address.
-
-The engine's type for a run is `Container`; its directory is `pods/UID/containers/NAME/ATTEMPT`.
-"""
+"""The process runtime: runs pods on our own container engine (`pybernetes.engine`)."""
 
 import asyncio
 import os
@@ -197,7 +186,7 @@ class ProcessRuntime(ContainerRuntime):
         for name in {run.path.parent.name for run in files.all_runs()}:
             await self.stop_container(config.uid, name, grace_s=0)  # their sandbox is gone
         await in_thread(files.path.mkdir, parents=True, exist_ok=True, mode=0o700)
-        self._engine.prepare()  # the process that forks shims starts during the network setup
+        self._engine.prepare()  # the fork server starts during the network setup
         record = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
         text_by_name = dict(zip(ETC, texts, strict=True))
@@ -229,8 +218,7 @@ class ProcessRuntime(ContainerRuntime):
                 await in_thread(remove_tree, old.path)  # its writable layer may be large
             with _convert_engine_errors("CreateContainerError"):
                 path = files.run(config.name, config.attempt).path
-                # `finish` delays a cancellation until the call ends, or the pod's removal would
-                # race with it.
+                # If this were cancelled, the pod's removal would race with it.
                 run = await finish(self._engine.create(path, spec))
             await finish(self._start_run(uid, run))
         if text := self._cgroups.not_enforced(cgroup, config.limits):

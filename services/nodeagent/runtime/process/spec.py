@@ -1,9 +1,4 @@
-"""Builds the `Spec` from which `pybernetes.engine` runs a pod's container.
-
-`mode` says how the container is isolated: by namespaces, by ptrace emulation (`is_traced`), or not
-at all. `node` is the node agent's configuration, and `sandbox` is the stored record of the pod.
-Without an image, the container runs on the host's file system.
-"""
+"""Builds the `Spec` from which `pybernetes.engine` runs a pod's container."""
 
 import os
 import socket
@@ -53,7 +48,7 @@ def spec_of(
     env = {"HOSTNAME": socket.gethostname() if has_machine_name else sandbox["hostname"]}
     if config.tty:
         env["TERM"] = "xterm"
-    pause = sandbox.get("pause")  # the process that holds the pod's shared PID namespace, if any
+    pause = sandbox.get("pause")
     spec = Spec(
         mode,
         labels={"image": config.image},
@@ -68,7 +63,6 @@ def spec_of(
         gid=config.group,
         groups=config.groups,
         strict_groups=config.strict_groups,
-        # Whether a rootless container runs as one of the host user's subordinate IDs.
         real_ids=user_namespace.is_inside() and can_use_real_ids(mounts),
         mounts=[Mount(*(getattr(mount, name) for name in Mount._fields)) for mount in mounts],
         files={**dns_files, "/etc/hostname": f"{sandbox['hostname']}\n"},
@@ -129,5 +123,4 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     }
     argv = [*config.command, *config.args]
     spec = spec._replace(argv=argv, env={**defaults, **spec.env, **config.env})
-    # `with_host_view` chooses which of the host's paths are hidden from the container.
     return spec if spec.mode.is_traced else with_host_view(spec, node, config)

@@ -1,7 +1,6 @@
 """Publishes CSI volumes for each pod, and unpublishes them.
 
-`pod_dir` is a pod's `volumes/UID`. `driver` is the connection to a driver, which may also have a
-CSIDriver API object.
+`driver` is the connection to a driver, which may also have a CSIDriver API object.
 
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go, csi_client.go).
 """

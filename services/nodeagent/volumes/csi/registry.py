@@ -1,6 +1,6 @@
 """The CSI drivers that have registered themselves on this node.
 
-`node/plugins.py` discovers their sockets, and calls `Registry.connect` and `Registry.changed`.
+`Registry` is a `PluginHandler` of `node/plugins.py`, which discovers their sockets.
 
 Source: kubelet, pkg/volume/csi/nodeinfomanager.
 """
@@ -56,8 +56,7 @@ class Registry:
     async def run(self, informers: Informers) -> None:
         """Periodically refresh how many volumes each driver can attach, until cancelled.
 
-        A `Driver` is the connection to a driver. The CSIDriver API object of the same name may set
-        a period; without one, the limit is not refreshed here.
+        A driver's CSIDriver object may set a period; without one, the limit is not refreshed here.
         """
         await self._wakeup.wait()  # a node without drivers watches nothing
         driver_objects = informers.of(CSIDriver)

@@ -1,16 +1,12 @@
 """Emulates the system calls for extended attributes: getxattr, setxattr and their relatives.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. Each handler here
-performs the call itself, and returns its result. `where` says which arguments name the file. Before
-a change, `copy_up` copies a file that is shared with an image layer.
+Each handler here performs the call itself, and returns its result.
 
-The tracer has attributes of its own, whose names start with PREFIX and which the container never
-sees. STAT, the "record", holds a file's emulated owner and mode. A `security.` attribute is also
-stored under PREFIX, because only real root could set it.
+The tracer's own attributes, whose names start with PREFIX, are hidden from the container. A
+`security.` attribute is also stored under PREFIX, because only real root could set it.
 
-`find_file` has already resolved symlinks, so the host's calls follow none. The exception is a file
-that is named by a descriptor, whose `host_path` is a link in /proc. A handler fails either by
-raising OSError or by returning a negative errno.
+Paths are resolved already, so the host's calls follow no symlink. The exception is a file that is
+named by a descriptor, whose `host_path` is a link in /proc.
 
 Source: xattr(7).
 """
@@ -91,7 +87,6 @@ def _read_stored_name(thread: Thread, file: ResolvedFile) -> str:
     name = os.fsdecode(thread.read_string(thread.arguments[1]))
     if name.startswith(PREFIX):
         raise failure(errno.ENOTSUP)
-    # A foreign file belongs to another real user. The tracer emulates nothing for it.
     if name.startswith("security.") and name != "security.selinux" and not file.is_foreign():
         return PREFIX + name
     return name

@@ -1,14 +1,7 @@
 """Handles the calls that add, remove and rename the entries of a directory.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. Each handler here
-either fails a system call, by raising OSError or returning a negative errno, or returns a
-`Rewrite`, which lets the kernel make the call with some arguments replaced. The kernel does not
-know the container's users and mounts, so their rules are checked here.
-
-A `FileArgument` says which arguments of a call name a file: `PATH` is a path in the first argument,
-and `PATH_AT` is a directory descriptor followed by a path. `find_file` and
-`find_directory_entry` resolve these in the container's root. They return the file, and the
-replacement arguments (by index) that lead to it on the host.
+The kernel makes these calls, but does not know the container's users and mounts. So their rules are
+checked here.
 
 Source: mkdir(2), link(2), unlink(2), rename(2).
 """

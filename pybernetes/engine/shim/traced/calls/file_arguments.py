@@ -1,8 +1,5 @@
 """Finds the file on which a container's system call operates.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
-container's paths in system calls with the host's.
-
 Most calls exist in several forms, such as chown, lchown, fchown and fchownat. One handler serves
 them all, and a `FileArgument` tells it where each form names its file. The other arguments follow
 the path in the same order in all forms.
@@ -69,7 +66,7 @@ def find_file(root: Root, thread: Thread, where: FileArgument) -> tuple[Resolved
     """Return the file of a call, and the new arguments that lead the kernel to it.
 
     The new arguments are keyed by index, such as `{0: host_path}`; `{}` leaves the call unchanged.
-    `root` is the container's file system, and `thread` is stopped at the call. Raises OSError.
+    Raises OSError.
     """
     if where is DESCRIPTOR:
         return file_of_descriptor(thread, _descriptor_argument(thread, where)), {}

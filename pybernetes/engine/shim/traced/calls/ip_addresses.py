@@ -1,8 +1,5 @@
 """Translates IP addresses, so that containers have their own ports on the host's network.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
-"given" address in a program's system call with the "real" one.
-
     a server binds                  and really gets
     all addresses                   the spec's `ip`, which is in 127/8
     localhost                       a private localhost: a second address, derived from `ip`
@@ -14,11 +11,9 @@ server, so that its clients on localhost find it. Every other port of localhost 
     PORT, PORT-udp        points to the server's real IP
     PORT-6, PORT-udp-6    points to the real port of an IPv6-only server
 
-On top of that, `Ports` moves ports that the cluster cannot bind on the host: 80 may become 64080.
-`Ports.real` returns the moved port, and `Ports.nominal` returns the original one.
+On top of that, `Ports` moves the ports that the cluster cannot bind on the host.
 
-An address is the bytes of a `struct sockaddr`. `sockaddr.ipv4_text` returns "" for an IPv6 address,
-unless it is IPv4-mapped.
+An address is the bytes of a `struct sockaddr`.
 """
 
 import errno

@@ -1,18 +1,5 @@
 """Handles the calls about a file's status, owner, mode and times.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run. A file's "record" is an extended
-attribute with the owner and mode that the container sees.
-
-One handler serves a family of calls, such as stat, lstat and fstat. Its `where` says which of the
-call's arguments name the file; the other arguments follow `where.path_index`. `root` is the
-container's file system. The files of an image are hard links that containers share, so `copy_up`
-makes a private copy before any change.
-
-`find_file` returns the named file, and the arguments that a `Rewrite` must replace (by index) so
-that the kernel reaches that file on the host. If `file.is_descriptor`, the file's path is a link in
-/proc that the kernel must follow. NODE_UID is the host user as whom the container really runs.
-
 The tracer makes most of these calls itself, so the thread need not stop again when they return.
 Source: stat(2), statx(2), access(2), chmod(2), chown(2), utimensat(2).
 """

@@ -1,14 +1,6 @@
 """Handles the calls that reach a file's content: open, truncate and inotify_add_watch.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run. To "copy up" is to replace a file
-that is shared with an image layer by a private copy.
-
 Reads and writes are not traced, so a layer's file is copied as soon as it is opened for writing.
-
-`Root` is the container's view of the file system. PATH, PATH_AT and SECOND_PATH say which arguments
-of a call name the file. `find_file` returns that file, and the replacement arguments, by index,
-that lead the kernel to it on the host.
 
 Source: open(2), truncate(2), inotify(7).
 """
@@ -50,8 +42,7 @@ ACCESS_BY_OPEN_MODE = {
 def _open(where: FileArgument, root: Root, thread: Thread, flags: int | None = None) -> Action:
     """Check an open call as the kernel would in a container, and redirect it to the host's file.
 
-    `where` says which of the call's arguments name the file. `flags` is given for creat(2), which
-    has no such argument.
+    `flags` is given for creat(2), which has no such argument.
     """
     if flags is None:
         flags = thread.arguments[where.path_index + 1]
@@ -118,7 +109,7 @@ def _record_opened_file(
 def _open_in_memory(thread: Thread, where: FileArgument, flags: int, content: bytes) -> Rewrite:
     """Let the call open a temporary file with this content instead."""
     descriptor = memory_file("proc")
-    link = thread.lend_descriptor(descriptor)  # a path in /proc; closed when the call ends
+    link = thread.lend_descriptor(descriptor)
     os.write(descriptor, content)
     flags_index = where.path_index + 1
     return Rewrite({where.path_index: link, flags_index: flags & ~os.O_NOFOLLOW})

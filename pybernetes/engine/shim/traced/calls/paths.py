@@ -1,13 +1,5 @@
 """Handles the system calls chdir, chroot, getcwd and readlink for an emulated container.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns an
-`Action`: the call's result (a negative errno for an error), a `Rewrite` that makes the kernel run
-the call with other arguments, or None to run it unchanged. Raising `failure` also fails the call.
-
-`root` translates between the container's paths and the host's. `where` says how a call names its
-file: by PATH, by DESCRIPTOR, or by a path relative to a descriptor. `find_file` returns
-that file, and the call's arguments with the host's path in place of the container's.
-
 Source: chdir(2), chroot(2), getcwd(2), readlink(2).
 """
 

@@ -1,8 +1,6 @@
 """Emulates the system calls for capabilities, secure bits and no_new_privs.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns an
-`Action`: here, the call's result (a negative errno on failure), or None to let the kernel run the
-call. A set of capabilities is a 64-bit mask, which the kernel's structures split in two halves.
+The kernel's structures split the 64-bit mask of a set of capabilities in two halves.
 
 Source: capget(2), prctl(2); Linux, security/commoncap.c.
 """
@@ -46,7 +44,7 @@ def _capget(thread: Thread) -> Action:
         return None  # the program probes the version, or asks about a process of the host
     credentials = target_thread.credentials
     sets = (credentials.effective, credentials.permitted, credentials.inheritable)
-    low_halves = [as_unsigned(mask) for mask in sets]  # keeps the low 32 bits
+    low_halves = [as_unsigned(mask) for mask in sets]
     high_halves = [mask >> HALF_SET_BITS for mask in sets]
     data = HALF_SETS.pack(*low_halves) + HALF_SETS.pack(*high_halves)
     thread.write(data_address, data[: DATA_BYTES_BY_VERSION[version]])

@@ -1,11 +1,5 @@
 """Emulates execve, so that a program gets the container's interpreter and not the host's.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
-
-`Root` is the container's file system. A file that it resolves has a `path` in the container and a
-`host_path`.
-
 A script's interpreter is run instead of the script, as the kernel would do. A dynamically linked
 program is run from a copy that names the container's ELF interpreter (`../program_copies.py`).
 Source: execve(2), execveat(2).
@@ -46,10 +40,7 @@ class _Binary(NamedTuple):
 
 
 def _execve(where: FileArgument, root: Root, thread: Thread) -> Action:
-    """Check a program as the kernel would, and rewrite the call to run its file on the host.
-
-    `where` says which of the call's arguments name the program.
-    """
+    """Check a program as the kernel would, and rewrite the call to run its file on the host."""
     path_address, argv_address, environment_address, *_ = thread.arguments[where.path_index :]
     given_path = thread.read_string(path_address)
     if given_path == b"/proc/self/exe":  # this file needs no changes, and may have been deleted

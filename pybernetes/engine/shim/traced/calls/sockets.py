@@ -1,16 +1,7 @@
 """Handles the calls that pass socket addresses, or the credentials of a socket's peer.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-system call's result, a `Rewrite` of the call, or None to let it run.
-
-`Rewrite({1: address})` replaces argument 1. A value that is bytes or a list is put into the
-thread's memory, and passed as a pointer. An optional second argument, `on_return`, gets the
-kernel's result. It returns the result that the program sees, or None to repeat the original call;
-`thread.repetitions` counts those repeats.
-
-A program names a *given* address, and the kernel gets a *real* one. Calls that return an address
-translate it back. This file knows where each call keeps its address; `ip_addresses.py` and
-`unix_addresses.py` translate.
+Calls that return an address translate it back from the real to the given one. This file knows where
+each call keeps its address; `ip_addresses.py` and `unix_addresses.py` translate.
 
 Source: bind(2), sendmsg(2), sendmmsg(2), recvmsg(2), unix(7).
 """
@@ -260,7 +251,7 @@ def _read_message_header(thread: Thread, pointer: int) -> _MessageHeader:
 
 
 def _with_real_credentials(message: re.Match[bytes]) -> bytes:
-    """Return a credentials message with NODE_UID, the user that all traced threads really are.
+    """Return a credentials message with NODE_UID as its user.
 
     The kernel refuses any other user.
     """

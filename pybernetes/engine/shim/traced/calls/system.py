@@ -1,8 +1,4 @@
-"""Handles the calls that concern the whole machine: its name, its processes and its audit log.
-
-The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
-call's result, a `Rewrite` of the call, or None to let it run.
-"""
+"""Handles the calls that concern the whole machine: its name, its processes and its audit log."""
 
 import errno
 from socket import AF_NETLINK

@@ -1,8 +1,4 @@
-"""Collects the handlers of all traced system calls.
-
-The tracer emulates a container with ptrace where the host forbids namespaces. It calls a handler
-whenever a thread stops at one of these calls.
-"""
+"""Collects the handlers of all traced system calls."""
 
 from functools import partial
 
@@ -16,10 +12,7 @@ from .sockets import SocketCalls
 
 
 def handlers_by_number(root: Root, spec: Spec) -> Handlers:
-    """Return a container's handlers by system call number, for this CPU architecture.
-
-    `root` is the container's view of the file system, and `spec` is its configuration.
-    """
+    """Return a container's handlers by system call number, for this CPU architecture."""
     handlers_with_root = {
         **opening.HANDLERS,
         **metadata.HANDLERS,

@@ -1,8 +1,5 @@
 """Translates the addresses of Unix sockets.
 
-The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
-"given" address in a program's system call with the "real" one.
-
 A socket's path on the host may be too long for an address. So the kernel gets an *alias*,
 /proc/PID/fd/N/NAME, which leads through the tracer's descriptor of the socket's directory.
 """
@@ -34,7 +31,6 @@ class UnixAddresses:
     """Translates socket addresses for one tracer, and remembers the aliases of bound sockets."""
 
     def __init__(self, root: Root) -> None:
-        """`root` is the container's file system, which maps container paths to host paths."""
         self._root = root
         self._bound: dict[bytes, _BoundSocket] = {}
         """The latest bound sockets by their alias, oldest first."""

@@ -1,12 +1,6 @@
 """Handles the calls that read and change a thread's users and groups. None reaches the kernel.
 
-Where the host forbids namespaces, a tracer emulates a container by intercepting its system calls
-with ptrace. The emulated IDs exist only in `thread.credentials`. Each handler here returns the
-call's result, which is a negative errno for a failure, or raises OSError to fail the call.
-`thread.read` and `thread.write` access the memory of the traced program.
-
-A thread's "held" IDs are its real, effective and saved ones, between which it may switch without
-privileges. As an argument, NO_ID (-1) leaves an ID unchanged.
+The emulated IDs exist only in `thread.credentials`.
 
 Source: setuid(2), setreuid(2), setresuid(2), setfsuid(2), getgroups(2).
 """
