@@ -1,4 +1,7 @@
-"""Pybernetes: Kubernetes in Python, as asyncio microservices over gRPC."""
+"""Pybernetes: Kubernetes in Python, as asyncio microservices over gRPC.
+
+ARCHITECTURE.md has the layers of this library, and docs/index.md the terms that all of them use.
+"""
 
 __version__: str
 

@@ -5,12 +5,8 @@ indexes, and calls the handlers. While the server is unavailable, the caches kee
 the tasks retry forever. A cache is therefore always a consistent snapshot, but may be stale.
 `client.watches` reports one that has been cut off for long.
 
-A `Reflector` is a state machine without I/O. It holds the objects, says whether to list or to watch
-next, and turns responses into changes. Its base class `Cursor` tracks only the position in the
-watch and the number of failures.
-
-`client.progress` lets others wait until this process has caught up with a revision. `follow` and
-`leave` register and unregister a cache there, and `moved` makes the waiters check again.
+`reflector` decides whether to list or to watch next, and turns responses into changes. Each cache
+is registered with `client.progress`, so that others can wait until it has reached a revision.
 """
 
 import asyncio

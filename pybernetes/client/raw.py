@@ -1,7 +1,6 @@
 """The dynamic client: the Kubernetes API on plain JSON trees. The typed client builds on it.
 
 Use it for objects whose kind is known only at run time, or to see every field.
-`Calls` makes the gRPC calls, and `ref` builds the message that names an object or a collection.
 """
 
 import copy

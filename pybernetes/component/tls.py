@@ -1,8 +1,6 @@
 """Mutual TLS (mTLS) with certificates from files, for gRPC and HTTP.
 
 A certificate, key or CA bundle that is replaced on disk is used from the next connection on.
-`KeyPair` and `CaBundle` are the readers of these files: `newest()` returns the current content. A
-`ReloadingContext` is an SSLContext that *follows* such readers: it loads each change.
 """
 
 import os

@@ -1,8 +1,8 @@
 """The Warning events about an application's faults that Kubernetes would expose.
 
 A default cluster *forgives* some faults: it hides a failure that Kubernetes would let happen. A
-strict cluster (`up --strict`) lets it happen too. Both record an event whose message names the
-cause and a fix. `why`, the console and the pytest plugin find these events by their reason.
+strict cluster lets it happen too. Both record an event whose message names the cause and a fix.
+`why`, the console and the pytest plugin find these events by their reason.
 """
 
 import re

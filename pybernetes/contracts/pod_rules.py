@@ -1,6 +1,6 @@
 """Names the ConfigMap whose rules say how the simulated pods of its namespace behave.
 
-Pods are simulated on the node agent's fake runtime, which starts no real containers.
+Only the fake runtime follows these rules.
 """
 
 from typing import Final

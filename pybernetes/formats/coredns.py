@@ -2,11 +2,8 @@
 
 The configuration is a ConfigMap. Its keys `Corefile` and `*.server` hold server blocks, such as
 `example.org { forward . 10.0.0.1 }`, and `*.override` holds plugins without a block around them.
-Our kube-proxy, which also serves cluster DNS, applies the configuration, and the API server warns
-of what is unsupported. Parsed domain names are in lower case and end in a dot.
-
-A `Directive` is one line, split into `words`. Its `block` holds the lines between its braces.
-Server blocks, plugins and the options of plugins are all directives.
+The proxy applies the configuration, and the API server warns of what is unsupported. Parsed domain
+names are in lower case and end in a dot.
 
 Source: coredns.io/plugins. Differs: a faulty directive is skipped, where CoreDNS refuses the whole
 Corefile. Every server block also resolves the cluster's names and forwards others, and `hosts`

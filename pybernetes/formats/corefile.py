@@ -11,7 +11,10 @@ _TOKEN: Final = re.compile(r'#.*|\n|"(?:[^"\\\n]|\\.)*"|[^\s#]+')
 
 
 class Directive(NamedTuple):
-    """The words of one line, and the lines between the braces that follow."""
+    """The words of one line, and the lines between the braces that follow.
+
+    Server blocks, plugins and the options of plugins are all directives.
+    """
 
     line: int
     words: list[str]

@@ -7,6 +7,11 @@
 
 The fixtures are `pyb`, `pyb_cluster` and `pyb_factory`. Their classes are exported here for type
 annotations. docs/testing.md has an example of everything.
+
+A cluster is *dedicated* if it runs in the test's process. All clients run on the event loop of a
+background thread, so that a test can block or have a loop of its own. `plugin.py` is the entry
+point, and `pyb.py` turns the coroutines of the other modules into the methods of `pyb`.
+`pybernetes.testbed` runs the operators and injects their faults.
 """
 
 import sys

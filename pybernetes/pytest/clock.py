@@ -1,7 +1,4 @@
-"""`pyb.clock`: reads the time of a test's own (dedicated) cluster, and moves it forward.
-
-`pyb` is this plugin's pytest fixture. A cluster has "settled" when it has no work left to do.
-"""
+"""`pyb.clock`: reads the time of a dedicated cluster, and moves it forward."""
 
 from collections.abc import Coroutine
 from datetime import datetime, timedelta

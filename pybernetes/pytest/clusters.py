@@ -1,8 +1,7 @@
 """Clusters for tests: separate processes, in-process tasks, or an existing cluster.
 
-In-process clusters run on the event loop of a background thread (`Background`). Clusters of
-separate processes are started with the `pybernetes` command, which `faults.run` executes. Its
-`meanwhile` callback uses the waiting time for slow imports.
+In-process clusters run on the background thread. Clusters of separate processes are started with
+the `pybernetes` command.
 """
 
 import asyncio

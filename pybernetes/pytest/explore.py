@@ -2,9 +2,6 @@
 
 `testbed/explore` does the exploring. This module adapts the user's blocking function to it. pyb.py
 turns `explore` into a method, which is why its first parameter is `self`.
-
-A `Pyb` is the value of the `pyb` fixture: a client for a test's namespace. A plan names the fault
-of one run. Each `Step` carries source code, from which a test that reproduces a finding is written.
 """
 
 import asyncio

@@ -1,8 +1,6 @@
 """`pyb.faults` and `pyb.requests`: what happens to an operator's requests, and what they were.
 
-`pyb` is the pytest fixture that gives a test its own namespace in a cluster. An operator that
-`pyb.operator` starts reaches the API server through a proxy, which logs each request and injects
-the faults. These classes give a test blocking access to that proxy's state.
+These classes give a test blocking access to the state of the fault proxy (`testbed/proxy`).
 
 `ActiveFault` is the test's handle on one `Injection`, and `Faults` on the proxy's `core.Faults`.
 """

@@ -1,4 +1,4 @@
-"""Checks and normalizes the arguments that tests pass to the methods of the `pyb` pytest fixture.
+"""Checks and normalizes the arguments that tests pass to the methods of `pyb`.
 
 They may have the forms that a kubectl user writes, such as `"deploy/web"` or `"2m"`. Any other form
 raises a ValueError that shows how to write the argument.

@@ -1,8 +1,6 @@
 """`pyb.build` and `pyb.load`: they give a test's cluster an image, without a registry.
 
-`pyb` is the pytest fixture. pyb.py turns both functions into its methods, which is why their first
-parameter is `self`. `cluster.container` is set for a cluster that runs in Docker, and `faults.run`
-runs the `pybernetes` command.
+pyb.py turns both functions into methods, which is why their first parameter is `self`.
 """
 
 import asyncio

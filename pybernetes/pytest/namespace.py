@@ -1,8 +1,6 @@
 """The operations of a test in its namespace, such as `apply` and `wait`.
 
-They are coroutines that run on the pytest plugin's background thread. The fixture classes `Pyb` and
-`AsyncPyb` expose them to tests. The functions of the `forms` module check a test's arguments, which
-may come in several forms, and normalize them.
+They are coroutines, which `Pyb` and `AsyncPyb` expose to tests.
 """
 
 import asyncio

@@ -3,9 +3,8 @@
 pyb.py turns the function `operator` into a method, which is why its first parameter is `self`.
 
 Three objects stand for one operator. `testbed.Operator` controls its process. `StartedOperator`
-pairs that with an exit stack that the test's teardown closes. `Operator` and
-`AsyncOperator` are the handles that a test gets. They run their coroutines on a background thread,
-through `cluster.run` or `cluster.arun`.
+pairs that with an exit stack that the test's teardown closes. `Operator` and `AsyncOperator` are
+the handles that a test gets.
 """
 
 import asyncio

@@ -3,9 +3,6 @@
 The node agents read a list of rules from a ConfigMap in the pods' namespace. A rule selects
 containers and says how they behave. These methods edit that list, whose newest rule is first.
 For example, `{"selector": "app=web", "ready": "never"}` keeps the web pods unready.
-
-`pyb` is the pytest fixture. `cluster.run` and `cluster.arun` run a coroutine for a synchronous and
-an asynchronous test. `with_usage` makes a call with wrong arguments show the right parameters.
 """
 
 from collections.abc import Callable

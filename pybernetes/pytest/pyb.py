@@ -1,10 +1,6 @@
 """The fixtures' API: a `Cluster`, and its namespaces as `Pyb` (blocking) or `AsyncPyb`.
 
-All clients run on the event loop of a background thread, so that a test can block or have a loop
-of its own. `Pyb` and `AsyncPyb` only pass each call to a coroutine of `Namespace` on that thread.
-
-A cluster is *dedicated* if it runs in the test's process; only such a cluster has a `life` task.
-A cluster has *settled* when none of its components has work left.
+`Pyb` and `AsyncPyb` only pass each call to a coroutine of `Namespace`.
 """
 
 import asyncio

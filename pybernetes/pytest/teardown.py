@@ -9,9 +9,6 @@ The order matters, because an operator needs its RBAC rules and CRDs to finalize
 
 A "foreign" finalizer is one that no built-in controller removes, and an object that has one is
 "blocked". The test "owns" its namespace, and the objects that it has created elsewhere.
-
-Each operator reaches the API server through a proxy, which logs its requests and can inject
-faults.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Implements `wait` of the `pyb` pytest fixture, which works like `kubectl wait`.
+"""Implements `pyb.wait`, which works like `kubectl wait`.
 
 It parses what to wait for, watches the object, and explains a timeout.
 """

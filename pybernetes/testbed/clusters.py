@@ -8,9 +8,6 @@
         async with pool.fresh(installed) as spec:
             ...
 
-A cluster has *settled* when its components have no work left. To *rewind* a running cluster is to
-reset its objects for the next user, instead of starting another cluster.
-
 The pool has a fork server, which imports the services once and forks a worker for each socket that
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
 pool. On macOS, where forks are not safe, each worker starts afresh.

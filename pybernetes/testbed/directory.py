@@ -3,8 +3,6 @@
 Each file is one step, in the order of their names: its objects are applied or, for `*.delete.yaml`,
 deleted. The subdirectory `setup` is applied before the operator starts. A kuttl test case is
 recognized, and passed on to `kuttl/`. docs/explore.md describes the layout.
-
-The scenario is run many times, each time against a `Target`: the cluster of that run.
 """
 
 import json

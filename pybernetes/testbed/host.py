@@ -1,8 +1,7 @@
 """Runs in-process clusters for the pytest plugin and the explorer, and reuses them.
 
-Starting a cluster costs far more than rewinding one, which undoes its changes through its store. So
-`Host` keeps one released cluster as a spare, for the next caller that wants the same initial state.
-A cluster has settled when none of its components has pending work.
+Starting a cluster costs far more than rewinding one (see `rewinding`). So `Host` keeps one released
+cluster as a spare, for the next caller that wants the same initial state.
 """
 
 import asyncio

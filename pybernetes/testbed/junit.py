@@ -1,8 +1,4 @@
-"""Formats the report of `pybernetes explore` as JUnit XML, for `--junit`.
-
-That command runs an operator many times, each with a "plan" of faults, and reports its bugs as
-findings. A finding without plans appeared without any fault, and is taken for a race.
-"""
+"""Formats the report of `pybernetes explore` as JUnit XML, for `--junit`."""
 
 import re
 from xml.etree.ElementTree import Element, SubElement, indent, tostring

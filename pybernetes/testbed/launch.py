@@ -1,12 +1,11 @@
 """Prepares one copy of an operator under test.
 
-The callers are the pytest API `pyb.operator`, and the explorer, which repeats a test with different
-faults. The operator gets credentials, a serving certificate, and a `FaultProxy`, which forwards its
-API requests and can make them fail. The cluster's webhook configurations are changed to call it.
+The operator gets credentials, a serving certificate and a fault proxy. The cluster's webhook
+configurations are changed to call it. `pyb.operator` and the explorer both use this.
 
 `deploy` stands for the manifests that the operator's project ships. With it, the operator also gets
-the arguments, variables and files of its container there. If the host allows it (`can_isolate`), it
-then runs in a *sandbox*: mount and network namespaces of its own.
+the arguments, variables and files of its container there. If the host allows it, it then runs in a
+`sandbox`.
 """
 
 import os

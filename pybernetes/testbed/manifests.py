@@ -1,4 +1,4 @@
-"""Loads the manifests that a test passes to `pyb.apply`, a method of our pytest fixture.
+"""Loads the manifests that a test passes to `pyb.apply`.
 
 A "tree" is one parsed document. Its "source" names it in error messages: `app.yaml: line 12`.
 """

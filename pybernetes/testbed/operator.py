@@ -4,9 +4,6 @@
         await operator.start()
         await settle([operator], components.settle, timeout_s=60)
 
-The fault proxy stands between the operator and the API server. It logs every request, and injects
-the faults that a test sets.
-
 An operator is idle when, for `quiet_s`, it has made no request, has none in flight and no watch
 event waiting, and its threads have slept. Leader election does not count. Only the samples in which
 every thread sleeps count towards `quiet_s`, so a loaded machine makes the wait longer, not wrong.

@@ -1,9 +1,7 @@
 """Runs a program under test, collects its output, and tells whether its threads are working.
 
-The program is not our direct child. In between is the script `reaper.py`, which kills all the
-program's descendants when it exits or when we die. The reaper reports the program's pid and its
-exit code as lines on its stdout. Its stderr carries the program's output, and closing its stdin
-tells it to kill everything. This module also imports the script, for its signal and /proc helpers.
+The program is not our direct child. In between is the script `reaper.py`, whose standard error
+carries the program's output. This module also imports the script, for its signal and /proc helpers.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """A program that runs a command, and kills all its descendants when it or our parent exits.
 
-The parent keeps standard input open for as long as it lives. Standard output gets two lines: the
-command's pid, which is also its process group (or why it cannot start), and its exit code. The
-command writes to standard error.
+The parent keeps standard input open for as long as it lives, and closes it to have everything
+killed. Standard output gets two lines: the command's pid, which is also its process group (or why
+it cannot start), and its exit code. The command writes to standard error.
 
 It starts for each run of an operator, so it imports little, and nothing of Pybernetes.
 """

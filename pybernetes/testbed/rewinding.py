@@ -6,8 +6,8 @@ objects, as a forced deletion would. And it restores the old content of *plain d
 no component reconciles. If anything else has changed, for example if an object was deleted or a
 Deployment was scaled, the rewind fails.
 
-A cluster has *settled* when its components have no work left. A rewind alternates between undoing
-changes and waiting for the cluster to settle, until a settled cluster has nothing to undo.
+A rewind alternates between undoing changes and waiting for the cluster to settle, until a settled
+cluster has nothing to undo.
 """
 
 import re

@@ -5,7 +5,7 @@ it new mount and network namespaces. That network has only a loopback interface.
 the reaper creates sockets there, and passes them to this process over a Unix socket (the channel):
 
 - Outwards: at its start, it sends one listener for each port of the API server. Their connections
-  are relayed to the fault proxy, which sits in front of the API server and injects faults.
+  are relayed to the fault proxy.
 - Inwards: for each byte that it receives, it sends an unconnected socket, with which this process
   connects to one of the operator's ports, such as that of a webhook.
 """

@@ -1,8 +1,4 @@
-"""Retries and error messages for the API writes of a scenario that was read from files.
-
-`pybernetes explore` tests an operator by running a scenario many times with injected faults. The
-`Target` is the cluster of one such run.
-"""
+"""Retries and error messages for the API writes of a scenario that was read from files."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

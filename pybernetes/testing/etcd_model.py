@@ -211,7 +211,7 @@ class Evaluation:
         return pb.TxnResponse(succeeded=succeeded, responses=responses)
 
     def evaluate(self, request: Any) -> Any:
-        """Evaluate any read or write request of the KV service."""
+        """Return the correct response to any read or write request of the KV service."""
         handlers: dict[type, Callable[[Any], Any]] = {
             pb.RangeRequest: self.range,
             pb.PutRequest: self.put,

@@ -19,9 +19,10 @@ the event loop, without threads, and writes once per loop iteration.
 `failure` maps a handler's exception to a gRPC status; `unexpected` logs it and returns UNKNOWN.
 Protocols other than gRPC can use `ServerConnection`, which implements only HTTP/2.
 
-Framing is libnghttp2's, through the package ngh2, and grpcio supplies types and status codes.
-ADR 47 says where each implementation is used. Of several servers, `connector.py` picks one, and
-fails over when it stops responding.
+Framing is libnghttp2's, through the package ngh2. grpcio supplies types and status codes. The
+*engine* is ngh2's state of one connection, which does no I/O (`engine.py`). ADR 47 says where each
+implementation is used. Of several servers, `connector.py` picks one, and fails over when it stops
+responding.
 """
 
 from collections.abc import Callable

@@ -76,11 +76,14 @@ class Call:
 
     _connection: ClientConnection | None = None
     _stream: ClientStream | None = None
+    """None before the request is sent, and after its stream has closed."""
     _response_headers: Headers | None = None
     _trailers: Headers = ()
     _final_code: grpc.StatusCode | None = None
+    """The status code; None while the call is in progress."""
     _final_details = ""
     _is_cancelled = False
+    """Whether this side has cancelled the call."""
     _may_retry = True
     """Whether the request may be sent again if the server refuses its stream."""
     _state_changed: asyncio.Future[None] | None = None

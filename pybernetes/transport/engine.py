@@ -1,8 +1,8 @@
 """One HTTP/2 connection on an asyncio transport: the only module that imports ngh2.
 
-ngh2's `Connection`, here called the engine, turns bytes into events and calls into bytes. This
-module adds what both client and server need: write batching, backpressure, error handling,
-keepalive and rate limits.
+The engine turns bytes into events and calls into bytes. It only queues frames; they reach the
+socket when the connection is flushed. This module adds what both client and server need: write
+batching, backpressure, error handling, keepalive and rate limits.
 """
 
 import asyncio

@@ -3,8 +3,8 @@
 A gRPC or plain HTTP server gives `ServerConnection` a function that accepts a stream and returns
 its handler. This module does not interpret the payload.
 
-The *engine* is the sans-I/O protocol machine, ngh2. A response is *early* if it is complete before
-its request is; the stream is then reset without an error, so that the client stops sending.
+A response is *early* if it is complete before its request is; the stream is then reset without an
+error, so that the client stops sending.
 """
 
 import asyncio

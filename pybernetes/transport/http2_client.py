@@ -1,8 +1,4 @@
-"""The HTTP/2 client connection: requests and responses on one connection.
-
-The *engine* implements the protocol without doing I/O: it turns received bytes into events. The
-base class feeds the engine, passes its events to `handle_events`, and sends keepalive pings.
-"""
+"""The HTTP/2 client connection: requests and responses on one connection."""
 
 from collections.abc import Callable
 from typing import Any, Protocol

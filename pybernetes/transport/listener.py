@@ -1,8 +1,8 @@
 """Listening sockets for our HTTP and gRPC servers, with or without TLS.
 
-`AnonymousConnections` limits the number of unauthenticated connections by closing the oldest. An
-unfinished TLS handshake must count towards that limit. The event loop's own server hides a
-connection until its handshake is done, so with TLS this module accepts connections itself.
+An unfinished TLS handshake must count towards the limit on unauthenticated connections
+(`anonymous.py`). The event loop's own server hides a connection until its handshake is done, so
+with TLS this module accepts connections itself.
 
 This module also closes a connection when the CA of the client's certificate is removed from the
 bundle of trusted CAs.

@@ -1,13 +1,4 @@
-"""The four kinds of client-side gRPC calls: one or many requests, with one or many responses.
-
-The base class `Call` provides:
-
-- `_method`: the method's serializers, size limits and event loop.
-- `_stream`: the HTTP/2 stream; None while there is none.
-- `_final_code`: the status code; None while the call is in progress.
-- `_is_cancelled`: whether this side has cancelled the call.
-- `fail`, which ends the call with a local error, and `error`, which returns the exception to raise.
-"""
+"""The four kinds of client-side gRPC calls: one or many requests, with one or many responses."""
 
 import asyncio
 from collections.abc import AsyncIterable, Iterable

@@ -1,8 +1,4 @@
-"""HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset.
-
-The *engine* is the protocol state of a stream's connection, from the library ngh2. It only queues
-frames; they reach the socket when the connection is flushed.
-"""
+"""HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset."""
 
 from typing import Final
 

@@ -10,9 +10,15 @@ other DNS servers. If the API server is unreachable, it keeps serving its last r
 Outside `routes` and `gateway`, it writes no objects but Events, and never reads from a client
 before a backend has connected.
 
-Three terms recur. A *frontend* (`Front`) is an IP, port and protocol that clients connect to. A
-*route* is a frontend with its backends. The *gateway* is the HTTP server behind Ingresses and
-Gateways. The `routes` package is about their HTTP routing rules, not about routes in this sense.
+These words recur:
+
+- A *frontend* or *front* is an IP, port and protocol that clients connect to.
+- A *route* is a frontend with its backends. The two packages named `routes` are about the HTTP
+  routing rules of Ingresses and Gateways, not about routes in this sense.
+- The *gateway* is the HTTP server behind Ingresses and Gateways. A Gateway is the API object.
+- In a cluster that runs as root, pods are on a *host bridge*, in the host's network namespace. In
+  a *rootless network*, they are in a separate namespace.
+- A *joined* machine was added to the cluster as a worker. Its proxy runs with `--kubeconfig`.
 
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
@@ -52,6 +58,6 @@ Node faults: an nftables table on the bridge drops the packets of pods, and the 
 connections that it terminates (`faults/enforcer.py`, ADR 50). A node that is cut from the control
 plane keeps its last routing table, as its kube-proxy would.
 
-Upgrades: in a *handover*, the old proxy passes its listening sockets to the new one, and then
-finishes its open connections (`relay/handover.py`).
+Upgrades: in a *handover*, the old proxy (the *predecessor*) passes its listening sockets to the new
+one (the *successor*), and then finishes its open connections (`lifecycle.py`, `relay/handover.py`).
 """

@@ -1,23 +1,7 @@
 """Creates the parts of the proxy, connects them and starts their tasks.
 
 Changes flow from the informers through `Follower`, which builds the routing table, to `Listeners`,
-which opens the sockets. `Engine` relays their connections. In an upgrade there is a *predecessor*:
-the old proxy, which keeps serving until `Lifecycle` has taken over its sockets.
-
-The other parts:
-
-- `Proxy` bundles the objects that most parts share.
-- `Bound` holds the listening sockets.
-- `Load` counts each backend's connections, and `Outliers` tracks its failures.
-- `Zone` has the cluster's DNS records.
-- `Trigger` starts the Ingress and Gateway support when it is needed.
-- `Policies` enforces NetworkPolicies.
-- `Faults` enforces node faults.
-- `Syncs` collects the metrics of routing table updates.
-- `Writers` runs the tasks that must stop when a newer proxy takes over.
-
-In a cluster that runs as root, pods are on a *host bridge*, in the host's network namespace. In a
-*rootless* network, they are in a separate namespace.
+which opens the sockets. `Engine` relays their connections.
 """
 
 import asyncio

@@ -1,9 +1,4 @@
-"""Settings of pybernetes-proxy.
-
-A *joined* machine was added to the cluster as a worker, and its proxy runs with `--kubeconfig`. A
-*rootless* cluster runs without root privileges. A `Front` is an IP, port and protocol that clients
-connect to.
-"""
+"""Settings of pybernetes-proxy."""
 
 import ipaddress
 from contextlib import ExitStack, suppress

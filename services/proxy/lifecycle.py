@@ -1,7 +1,6 @@
 """The proxy's startup and shutdown, on SIGTERM or by a handover.
 
-In a handover, an upgraded proxy (the successor) inherits the listening sockets of the old one (its
-predecessor), so that no connection is refused. The old proxy goes through three states:
+In a handover, the predecessor goes through three states, so that no connection is refused:
 
 1. Serving: it follows the API server.
 2. Frozen: it changes nothing any more, but serves until the successor is ready.

@@ -1,8 +1,4 @@
-"""The proxy's read-only gRPC API: routes, the health of their backends, and connections.
-
-A route leads from a `front`, the address and port that clients connect to, to its backends. `Load`
-counts each backend's connections, and `Outliers` knows which backends have refused one.
-"""
+"""The proxy's read-only gRPC API: routes, the health of their backends, and connections."""
 
 from pybernetes.client.list_rights import require_list
 from pybernetes.client.objects import ObjectsClient

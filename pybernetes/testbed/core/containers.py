@@ -1,9 +1,7 @@
 """Computes the arguments, environment and files that the operator's container would get.
 
-The test bed runs a user's Kubernetes operator against a test cluster, through a "fault proxy" in
-front of the API server. With `--deploy`, the operator's pod does not run. The user's own command,
-such as `go run .`, runs on the host in its place, and gets these inputs from the container in the
-project's Deployment.
+With `--deploy`, the user's own command, such as `go run .`, runs in place of the operator's pod. It
+gets these inputs from the container in the project's Deployment.
 """
 
 import base64

@@ -1,9 +1,8 @@
 """Divides a project's manifests into what is installed, the operator's pod, and its webhooks.
 
-With `--deploy`, the test bed installs an operator from its own kustomization or chart, but runs the
-user's command on the host in place of its pod. So the Deployment is scaled to zero, and the
-webhooks are set aside, to be pointed at that command when it starts. A `tree` is one manifest as
-JSON.
+With `--deploy`, the user's command runs in place of the operator's pod (see `testbed/deploy.py`).
+So the Deployment is scaled to zero, and the webhooks are set aside, to be pointed at that command
+when it starts. A `tree` is one manifest as JSON.
 """
 
 import copy

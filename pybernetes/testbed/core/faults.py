@@ -1,8 +1,6 @@
-"""The faults that the fault proxy injects between an operator and the API server.
+"""The faults that the fault proxy injects.
 
-A `Fault` is an action with a selector. When a test sets one through `pyb.faults`, it becomes an
-`Injection`, which counts what becomes of it. This module only decides; `proxy/` performs the
-actions.
+This module only decides; `proxy/` performs the actions.
 
 For example, `Fault("fail", "create", "secrets", occurrence=2)` selects every create of a Secret,
 and is due for the second one. When the proxy has refused that request, the fault has one hit: it

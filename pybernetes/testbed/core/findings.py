@@ -1,10 +1,5 @@
 """Turns the failed runs of `pybernetes explore` into findings: one for each bug of the operator.
 
-That command runs a scenario, which is a series of steps, against an operator. A plan is one fault
-to inject, from its step `first` to its step `last`, and an attempt is one run with that fault. It
-fails if it has differences from the reference, which is what runs without faults ("undisturbed"
-runs) agree on. A race is a field on which those disagree.
-
 This module decides which attempts show the same bug, and writes the timeline that explains it.
 """
 

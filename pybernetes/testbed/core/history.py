@@ -2,9 +2,6 @@
 
 Nothing tells the explorer that an operator has finished reacting to a step. It infers that from
 which changes are real progress, and from the pauses between them.
-
-`ignores.fields` flattens an object into a dictionary from each field's path to its values as JSON
-texts, and leaves out the fields that match an ignore pattern, which has the form `Kind:path`.
 """
 
 import re

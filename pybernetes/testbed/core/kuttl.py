@@ -1,7 +1,6 @@
 """The objects of kuttl.dev/v1beta1, and what their commands and assertions mean.
 
-kuttl is a declarative test tool for operators, whose test cases `pybernetes explore` accepts as
-scenarios. This is the pure part of that; `testbed/kuttl/` reads the files and performs the steps.
+`testbed/kuttl/` reads the files and performs the steps.
 """
 
 import json

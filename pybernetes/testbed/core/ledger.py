@@ -1,9 +1,6 @@
 """Keeps the verdict on each plan of `pybernetes explore`, and groups those that show one bug.
 
-`explore` tests an operator by running a scenario many times. A plan is one fault to inject, and an
-attempt is one run with it. The fault "fires" if the run reaches the point of injection. An attempt
-differs if its result is not that of the undisturbed runs, which have no fault. A finding is a group
-of attempts that show the same bug. A plan's states are:
+A plan's states are:
 
     not run --> first run --+--> passed       the fault fired, and every step matched
                             +--> not fired

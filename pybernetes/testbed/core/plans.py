@@ -1,8 +1,7 @@
 """Derives the fault plans of `pybernetes explore`: the single faults that are worth trying.
 
-The explorer first runs a scenario, which is a list of steps, several times without faults. From
-what the operator did in each step (an `Activity`), this module derives a `Plan` for each way to
-disturb it. Running the scenario with a plan gives an `Attempt`. The kinds of plan are:
+From what the operator did in each step of the undisturbed runs, this module derives a plan for each
+way to disturb it. The kinds of plan are:
 
 - kill: the operator is killed right after one of its writes.
 - fail, conflict, failed-read: one request gets an error.
@@ -11,11 +10,7 @@ disturb it. Running the scenario with a plan gives an `Attempt`. The kinds of pl
 - stale-view: the operator restarts, and its informer first lists outdated objects.
 - late-watch: the watch events of one resource are held back during a step.
 
-A `Fault` tells a proxy in front of the API server which requests to select, and what to do to them.
-Its `occurrence` picks the nth of those requests. A request's `target` is its resource as a fault
-names it, such as `deployments.apps/status`. A `Change` is one write to an object: it has no `old`
-if it creates the object, and no `new` if it removes it. VOLATILE_RESOURCES, such as events, are
-neither compared between runs nor disturbed.
+Requests for VOLATILE_RESOURCES, such as events, are not disturbed.
 """
 
 from collections import Counter

@@ -1,8 +1,4 @@
-"""Compares a run of `pybernetes explore` with the undisturbed runs, which had no fault.
-
-That command tests an operator: it runs a scenario's steps many times, each time from the same
-*snapshot* of a cluster, and injects faults. A `State` has the objects that a run has written up to
-a step, and the words in their names.
+"""Compares a run of `pybernetes explore` with the undisturbed runs.
 
 Nobody states what the right result is. The `Reference` learns it from the undisturbed runs:
 

@@ -1,9 +1,4 @@
-"""The result of `pybernetes explore`, as plain data and as text.
-
-The explorer runs a scenario once for each plan, which is one injected fault, and compares the
-result with that of reference runs without faults. A plan whose result differs is a suspect, and is
-repeated to confirm that. A race is a disagreement between the reference runs themselves.
-"""
+"""The result of `pybernetes explore`, as plain data and as text."""
 
 from collections import Counter
 from enum import Enum

@@ -1,11 +1,9 @@
 """Generates the source code of a pytest test that reproduces a finding of `pybernetes explore`.
 
-The input is a failed attempt: one run of a scenario with a planned fault, whose result differed
-from runs without faults. The test uses the `pyb` fixture to perform the same steps and inject the
-same fault, and then asserts what the first difference violates. The functions here return Python
-source, as lines or as single expressions.
+The input is a failed attempt. The test uses the `pyb` fixture to perform the same steps and inject
+the same fault, and then asserts what the first difference violates. The functions here return
+Python source, as lines or as single expressions.
 
-An attempt has one activity for each step of the scenario; step 0 starts the operator under test.
 The fault begins before step `plan.first`, and ends after step `plan.last`. How it ends depends on
 the plan's kind:
 

@@ -1,8 +1,7 @@
 """The log of an operator's API requests.
 
-The fault proxy, which stands between an operator under test and the API server, keeps it. Tests
-read it as `pyb.requests`, which also derives the RBAC rules that the requests needed. `pybernetes
-explore` chooses from it the requests that it lets fail.
+The fault proxy keeps it. Tests read it as `pyb.requests`, which also derives the RBAC rules that
+the requests needed. `pybernetes explore` chooses from it the requests that it lets fail.
 """
 
 import re

@@ -1,39 +1,22 @@
-"""Runs a scenario with one fault plan, and compares each step with the runs without faults.
+"""Runs a scenario with one plan, and compares each step with the undisturbed runs.
 
-`pybernetes explore` tests an operator by repeating a "scenario", a series of steps such as creating
-and deleting a custom resource. A "plan" injects one fault, from its `first` step to its `last`.
-These faults need the driver's help:
+The fault proxy cannot cause every kind of plan by itself. The driver here helps with a downtime, a
+late watch, a stale view, and a conflict, for which the object must really change.
 
-- downtime: the operator is killed, and started again later;
-- late watch: the events of one of its watches are held back;
-- stale view: it restarts, and its first list shows the objects as they were earlier;
-- conflict: one of its writes gets 409, and the object really changes.
-
-The `Baseline` has what was learned from the runs without faults. For each step, the driver:
+For each step, the driver:
 1. begins the fault, if this is the plan's first step;
 2. performs the step;
 3. ends the fault, if this is the plan's last step: it restarts an operator that was down, delivers
    watch events that were held back, or restarts the operator on a stale list;
 4. waits for the objects to match the baseline, giving the operator the time to retry.
 
-The attempt ends at the first step that still differs. A "control" plan has no fault. It only waits
-as long as a failing attempt would, to show what changes by the mere passing of time.
+The attempt ends at the first step that still differs.
 
 For example, with a downtime from step 1 (create) to step 2 (delete), the operator is killed before
 step 1, whose result is not compared. It restarts after step 2, and must then reach the same objects
 as if it had never been down.
 
-A `Run` is one execution of the scenario. Its `observer` watches the cluster's objects, its `note`
-adds a line to the report's timeline, and it raises `Stuck` if it cannot go on. The operator reaches
-the API server through a proxy, which injects the faults.
-The driver waits for three kinds of time:
-
-- *quiet*: the silence after which a run counts as idle. `MATCH_QUIET_S` is a short one, for when no
-  more changes are expected;
-- *pause*: a longer silence after which this operator is known to resume its work;
-- *patience*: the time that the operator gets to repair a difference.
-
-Only a few runs work at a time. Each holds one of the `Slots`, and *lends* it out while it waits.
+`references` explains the times for which the driver waits: quiet, pause and patience.
 """
 
 import asyncio

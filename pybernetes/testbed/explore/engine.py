@@ -1,16 +1,14 @@
 """The main loop of `pybernetes explore`, which finds the faults that an operator mishandles.
 
-It runs a scenario without faults, then once for each plan (a single fault), and confirms every
-result that differs:
+It runs a scenario without faults, then once for each plan, and confirms every result that differs:
 
 1. The setup (`installation.py`) installs everything in one cluster. All runs start from its
    snapshot.
 2. The undisturbed runs (`references.py`) yield the baseline: the expected objects, the operator's
    pauses, and the requests from which the plans are derived.
-3. The plans run concurrently (`attempt.py`). A fault *fires* when the run reaches the point where
-   it is injected. A run whose objects differ from the baseline is a *suspect*, and is repeated
-   *patiently*: the operator gets more time to recover. Meanwhile a *control* run waits as long
-   without any fault, and the baseline learns from it: what differs in a control too is no bug.
+3. The plans run concurrently (`attempt.py`). A suspect is repeated *patiently*: the operator gets
+   more time to recover. Meanwhile a control runs, and the baseline learns from it: what differs in
+   a control too is no bug.
 
 This module decides what to run next; `core/ledger.py` decides what the runs mean. Neither a failure
 of the test bed (`failures.py`) nor the time limit affects the results of other plans.

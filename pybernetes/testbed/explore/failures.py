@@ -1,8 +1,7 @@
 """Retries a run of the explorer if the test bed itself fails, as it may on an overloaded machine.
 
-The explorer runs a scenario against an operator while injecting faults. The test bed provides the
-cluster for it, so a failure of the test bed says nothing about the operator. Every error is
-prefixed with the stage at which it happened, such as "step 2".
+Such a failure says nothing about the operator. Every error is prefixed with the stage at which it
+happened, such as "step 2".
 """
 
 import asyncio

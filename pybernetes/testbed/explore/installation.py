@@ -1,6 +1,5 @@
 """The first phase of `pybernetes explore`: prepares the snapshot from which all runs start.
 
-That command runs the user's test scenario against an operator many times, with different faults.
 This phase installs the operator's manifests and the scenario's setup, such as CRDs, in one cluster,
 and takes a snapshot of that.
 """

@@ -1,8 +1,5 @@
 """Follows every change in the cluster of one explorer run, through one etcd watch of its store.
 
-The explorer (`pybernetes explore`) tests an operator: it runs a scenario many times, each time in a
-cluster of its own, and injects faults.
-
 The explorer uses the changes to tell when a step of its scenario is over, and compares the
 resulting `State` between runs. The observer also notices if the cluster stalls, as on an overloaded
 machine, so that the operator is not blamed for that.

@@ -1,18 +1,11 @@
-"""Runs an operator without faults for `pybernetes explore`, and keeps what is learned from that.
-
-The explorer runs a *scenario*, a sequence of steps, many times: each *attempt* injects one fault,
-as its *plan* says. It then compares the objects with those of *undisturbed* runs, without faults.
+"""Makes the undisturbed runs of `pybernetes explore`, and keeps what is learned from them.
 
 The `Baseline` knows the expected objects after each step, the operator's requests (from which the
 plans are derived), and its timing. It learns from three kinds of undisturbed runs:
 
 - a few *reference runs* at the start (`record`);
 - attempts whose fault never fired;
-- *controls*, which wait as long as an attempt that seems to fail, to see what time alone does.
-
-A *race* is something on which undisturbed runs disagree. A `Difference` is one way in which a run
-departs from what is expected. Its *symptom* is the difference without the object's name, so that
-the same problem in several objects counts once. A `Stage` tracks progress for error messages.
+- controls.
 
 Nothing tells when an operator has finished a step, so that is decided by these times:
 

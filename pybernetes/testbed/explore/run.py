@@ -1,15 +1,12 @@
 """One run of the explorer: a fresh cluster, the operator behind its fault proxy, and a scenario.
 
-The explorer (`pybernetes explore`) tests an operator by repeating a scenario, while a proxy
-in front of the API server injects faults. A `Run` performs the scenario's steps, restarts the
-operator as a kubelet would, and can wait until the operator and the cluster are idle. It judges
-nothing. The module `references` drives the runs without faults, and the module `attempt` drives
-those with a fault.
+A `Run` performs the scenario's steps, restarts the operator as a kubelet would, and can wait until
+the operator and the cluster are idle. It judges nothing. The module `references` drives the runs
+without faults, and the module `attempt` drives those with a fault.
 
 For each step, such a driver calls `next_step`, waits (`wait_until_idle`, `wait_for_assertions`),
 inspects the result and calls `end_step`. Meanwhile `supervise` runs in the background, and the
-`observer` records each change of an object. A `Difference` describes anything that went wrong.
-`slowdown()` is the factor by which timeouts are stretched on a busy machine.
+`observer` records each change of an object.
 """
 
 import asyncio

@@ -1,9 +1,4 @@
-"""The input of `pybernetes explore`: a scenario and its options.
-
-A scenario is a series of steps, such as "create the custom resource" and "delete it". The explorer
-runs it a few times without faults (the reference runs), and then once for each plan, which is one
-injected fault. Every run has a cluster of its own.
-"""
+"""The input of `pybernetes explore`: a scenario and its options."""
 
 import math
 import re

@@ -1,8 +1,4 @@
-"""Concurrency helpers of the explorer, which runs many copies of a cluster and an operator.
-
-`Slots` limits those runs by the machine's cores and memory, and `slowdown` stretches timeouts when
-the machine is overloaded.
-"""
+"""Concurrency helpers of the explorer, which runs many copies of a cluster and an operator."""
 
 import asyncio
 import os

@@ -1,11 +1,10 @@
 """Performs the steps of a kuttl test case for `pybernetes explore`, and checks their assertions.
 
-As in kuttl, a step deletes objects, runs commands, and applies its files, in that order. `target`
-is the cluster of one run. An injected fault may be keeping the operator down, so before a step
-gives up waiting, it calls `target.settle`, which ends the fault.
+As in kuttl, a step deletes objects, runs commands, and applies its files, in that order. An
+injected fault may be keeping the operator down, so before a step gives up waiting, it calls
+`target.settle`, which ends the fault.
 
-A `CaseStep` is a step as read from kuttl's files, and a `Step` is what the explorer is told about a
-performed one. A `source` is the file and field that an error message names.
+A `source` is the file and field that an error message names.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Tells when an operator has stopped making requests.
 
-The fault proxy sits between the operator under test and the API server. It counts each request and
-each pending watch event as work, so that a test can wait until the operator is idle.
+The fault proxy counts each request and each pending watch event as work, so that a test can wait
+until the operator is idle.
 """
 
 import asyncio

@@ -4,9 +4,8 @@ A `Call` first asks which fault, if any, hits its request. Some faults act befor
 forwarded (delay, kill_before, fail), `stale_list` rewrites it, and some act once the API server has
 responded (kill_after, lose_response). Faults on watch events are left to `WatchRelay`.
 
-A *stale list* is answered from an old revision. A *streaming list* is a watch that first sends all
-objects (`sendInitialEvents`). A stale one is emulated by a list at the old revision, whose items
-become the initial events, and a watch from that revision.
+A *stale list* is answered from an old revision. A stale streaming list is emulated by a list at the
+old revision, whose items become the initial events, and a watch from that revision.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
 """Parses the little that the fault proxy must know from requests, responses and watch events.
 
-The fault proxy sits between an operator under test and the API server, logs its requests, and
-injects faults. Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few
-watch events that the proxy makes up itself.
+Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few watch events that
+the proxy makes up itself.
 
 A protobuf body starts with `wire.PREFIX`, followed by an envelope with the kind and the `raw`
 message. `parts` splits such a message into its fields, by number.

@@ -1,7 +1,4 @@
-"""The pool of HTTP/1.1 connections over which the fault proxy reaches the API server.
-
-The fault proxy stands between a client under test and the API server, and injects failures.
-"""
+"""The pool of HTTP/1.1 connections over which the fault proxy reaches the API server."""
 
 import asyncio
 import ssl

@@ -1,13 +1,7 @@
 """Relays one watch through the fault proxy, which may delay its events or end it early.
 
-The proxy stands between an operator under test and the API server, and injects the faults that the
-test sets. A fault's `hits` count how often it has taken effect.
-
 One task reads the API server's events into a queue. Another sends each to the operator when it is
 due, which is at once unless a fault holds it back.
-
-A "streaming list" is a watch that starts with one event for each existing object. A test can wait
-until the operator is idle, and `Activity.busy` marks the work that such a test must wait for.
 """
 
 import asyncio

@@ -1,7 +1,6 @@
-"""What the clients of the store's robustness test have sent and received.
+"""What the clients of the robustness test have sent and received.
 
-The test calls the etcd API of the store's members while it injects faults. Afterwards its
-consistency checks read this history, and nothing else.
+The consistency checks read this history, and nothing else.
 
 Times are seconds on the clients' monotonic clock. A history is saved as JSON lines, one for each
 call, watch and note, and can be loaded again.

@@ -1,4 +1,4 @@
-"""Faults for the robustness test of the store (etcd): replacing a member, and moving the lead.
+"""Faults for the robustness test: replacing a member, and moving the lead.
 
 Other faults may be active at the same time, so any call can fail after it has taken effect. Each
 `_ensure_*` step therefore looks at the member list first, and can be repeated. It returns a value

@@ -5,13 +5,8 @@ reads are placed at the revision that they report. It remains to check that each
 at its revision, that each revision was caused by exactly one request, and that the order respects
 real time: no call is ordered before one that returned before it was invoked.
 
-A `Call` is one etcd request with its `answer` and its outcome: OK, FAILED (the store refused it) or
-UNKNOWN (it may or may not have taken effect). The `World` has the store's content and events at
-every revision. Clients never write a value twice, so even a put whose outcome is unknown can be
-found there by its value.
-
-An `Evaluation` simulates a request at one revision of the `World`. Its `evaluate` returns the
-correct response, and collects in `events` the events that the request would cause.
+Clients never write a value twice, so even a put whose outcome is unknown can be found in the
+`World` by its value.
 """
 
 from collections.abc import Iterable, Mapping

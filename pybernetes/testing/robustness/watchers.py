@@ -1,4 +1,4 @@
-"""The watch clients of the robustness test for the etcd-compatible store.
+"""The watch clients of the robustness test.
 
 A `Watcher` keeps one watch open all the time. `run_short_watches` opens brief, random ones. Both
 append a `WatchLog` for each watch to the `History`, which is checked afterwards.

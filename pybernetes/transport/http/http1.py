@@ -11,8 +11,8 @@ The connection is in one of these states:
 - Lingering: the last response is sent, but the client may still be sending. Its input is discarded
   for a while, because closing with unread input causes a reset, which could lose the response.
 
-Timeouts need no timers: the server calls `check_timeouts` regularly. A connection is *anonymous*
-until its client has authenticated, and gets a shorter timeout until then.
+Timeouts need no timers: the server calls `check_timeouts` regularly. A connection gets a shorter
+timeout until its client has authenticated.
 """
 
 import asyncio

@@ -1,7 +1,6 @@
 """Decides how cluster DNS handles a query: respond with given bytes, or ask an upstream server.
 
-`dns/server.py` calls `decide`. Names are in DNS wire format, and the *owner* of a record is the
-name that it belongs to.
+`dns/server.py` calls `decide`.
 """
 
 from pybernetes.primitives.dataclass import dataclass

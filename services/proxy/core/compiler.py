@@ -1,11 +1,6 @@
 """Builds the proxy's routing table from Services, their EndpointSlices and the nodes.
 
 `sync/follower.py` passes in each change, and then commits the table.
-
-A *front* is an address, port and protocol to listen on. `table.put(owner, requests)` replaces all
-that one owner, such as a Service, asks for. Each `Request` has a route for a front, and a rank,
-which decides between owners that want the same front. A `Refusal` records why a route cannot be
-served.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -3,7 +3,7 @@
 Cluster DNS is not CoreDNS, but it honours these Corefile directives. Each directive is in a server
 block, and each block serves a zone, such as `example.com.` or the root zone `.`.
 
-A name of type `bytes` is in DNS wire format. A name of type `str` is dotted, with a final dot.
+A name of type `str` is dotted, with a final dot.
 """
 
 from collections.abc import Iterable

@@ -1,9 +1,7 @@
 """The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN.
 
-`isolation`, `nat` and `tunnel` each return the netlink messages that replace one table. A rule is
-written as a sum of encoded expressions: load a value, compare it, and end with a verdict. For
-example, `nft.source() + nft.within(pods) + nft.verdict(nft.ACCEPT)` accepts packets from `pods`,
-which throughout this module is the cluster's pod network.
+`isolation`, `nat` and `tunnel` each return the netlink messages that replace one table. Throughout
+this module, `pods` is the cluster's pod network.
 """
 
 from collections.abc import Iterable

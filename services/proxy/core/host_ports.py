@@ -1,10 +1,6 @@
 """Turns the hostPorts of pods into routes of the proxy.
 
-Each node agent lists them in an annotation of its Node. One such port is a `Claim`. Its `address`
-and `port` are the hostIP and hostPort, and `to` is the pod's `address:port`.
-
-A `Route` leads from a `Front`, where the proxy listens, to the pod. A `Refusal` says why a claim
-gets no route.
+Each node agent lists them in an annotation of its Node.
 
 Source: the portmap plugin of CNI, which Kubernetes' nodes use.
 """

@@ -6,8 +6,7 @@ expressions, which are joined with `+`. So `ip saddr NETWORK accept` is:
 
     source() + within(network) + verdict(ACCEPT)
 
-The `nfta` module has the kernel's NFTA_* attribute numbers. In their names, SREG is the source
-register and DREG the destination register. `firewall/nftables.py` sends the messages to the kernel.
+`firewall/nftables.py` sends the messages to the kernel.
 
 Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """

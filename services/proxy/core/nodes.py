@@ -46,6 +46,7 @@ class Nodes:
         """
         self.by_name = by_name
         self.machine_ips = machine_ips
+        """This machine's own IPs."""
         self.local_names = [
             name for name, node in by_name.items() if node.external_ip in ("", *machine_ips)
         ]

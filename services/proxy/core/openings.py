@@ -1,8 +1,7 @@
 """Computes the rules that let a cluster's packets through the host's own firewall, such as ufw.
 
 Such a rule is an *opening*. `firewall/host_firewall.py` lists the host's rules, asks
-`iptables_changes` or `nftables_changes` what to change, and applies the result. A *listing* is the
-output of `iptables -S`, line by line.
+`iptables_changes` or `nftables_changes` what to change, and applies the result.
 
 A packet must pass every base chain of its hook, so an accept in our own table does not override a
 drop in another. Openings are therefore inserted into the host's chains that deny by default. Each
@@ -14,9 +13,8 @@ For example, this opening lets the host reach the pods:
 A chain ends up in this order: our openings, the host's rules, our `is_last` openings, and the
 host's final *catch-all* rules, which log or deny whatever is left.
 
-A *kill switch*, as VPN clients install, denies the host's connections on some interfaces, in
-iptables' chain OUTPUT. Pods' packets are forwarded, so they never meet it. While there is one,
-further rules of ours drop their connections to the outside.
+Pods' packets are forwarded, so they never meet a kill switch (see `kill_switch`). While there is
+one, further rules of ours drop their connections to the outside.
 """
 
 import re

@@ -1,18 +1,7 @@
 """Compiles one Service into routes: one for each address and port at which it is served.
 
-A route is only *requested* here. If two want the same address, the routing table picks one by its
-`Rank`. A route that cannot be served at all becomes a `Refusal`, which the user sees as an Event.
-
-A route leads from a `Front` (address, port and protocol) to backends. `Endpoints.cluster(nodes)`
-and `Endpoints.local(nodes)` pick them for a client on those nodes, under the traffic policies
-Cluster and Local. Where they differ by client, a `Clients` lists them for the pods of each node,
-for the machine's own processes (`HOST`) and for all others.
-
-`Nodes` describes the cluster as seen from this machine: `local_names` are the nodes that run on it,
-`machine_ips` are its own IPs, and `other_machine_ips` those of the others.
-
-A route's `Origin` says where its address comes from: the Service network or a node (CLUSTER), a
-port that the user publishes on this machine (HOST), or an IP that this machine may lack (EXTERNAL).
+A route is only requested here: `table` decides between two that want the same frontend. The user
+sees each `Refusal` as an Event.
 
 Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
 

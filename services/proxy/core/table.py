@@ -1,7 +1,7 @@
-"""The routing table, which has one route, with its backends, for each address that is served.
+"""The routing table, which has one route for each frontend that is served.
 
-Such an address is called a frontend. Services and pods *request* frontends, and `Table` picks one
-winner for each. An update costs only as much as the frontends that it changes.
+Services and pods *request* frontends, and `Table` picks one winner for each. An update costs only
+as much as the frontends that it changes.
 """
 
 import heapq

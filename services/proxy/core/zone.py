@@ -1,10 +1,7 @@
 """The cluster's DNS zone and its reverse records, updated one Service at a time.
 
-A Service's records are built at the first query after it changed. A name in `bytes` is in the wire
-format of DNS, and an address in `bytes` is packed. The *apex* is the zone's own name.
-
-`RecordSets` maps each record type of one name to an `Answer`: the records, and any for the
-additional section. `wire.record` encodes a record without its name, so `name + record` is complete.
+A Service's records are built at the first query after it changed. An address in `bytes` is packed.
+The *apex* is the zone's own name.
 
 Differs: only a strict cluster watches namespaces. In another, `<namespace>.svc` exists only while
 it has a Service, and pod names resolve in any namespace.

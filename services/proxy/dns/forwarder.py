@@ -1,9 +1,5 @@
 """Forwards DNS queries for external names to stub domains' servers or to the upstream servers.
 
-Cluster DNS has examined each query, and passes its `verdict`. With `Forward`, the client's message
-is passed on. With `Chase`, another name is looked up instead, such as a CNAME's target. A `Chase`
-may have a `fallback`: a ready response that is sent unless a server promptly gives an address.
-
 Identical queries share one exchange. That also ends a forwarding loop: the query that comes back
 waits for the original one, which times out.
 """

@@ -1,11 +1,8 @@
 """The cluster DNS server, on UDP and TCP.
 
-The `Zone` holds the names of the cluster. A query for one of them is answered at once, in the
-callback that received it. The `Forwarder` passes other queries to upstream resolvers. The server
-binds one specific address, so each response comes from the address that the client asked.
-
-The server is part of the proxy process. It is *replaced* when a new proxy process takes over its
-sockets.
+A query for a name of the cluster is answered at once, in the callback that received it. Other
+queries go to `forwarder`. The server binds one specific address, so each response comes from the
+address that the client asked.
 """
 
 import asyncio
@@ -142,7 +139,7 @@ class DnsServer:
         self._tcp_clients: set[_TcpClient] = set()
 
     async def run(self) -> None:
-        """Bind, retrying indefinitely, and serve until cancelled or replaced."""
+        """Bind, retrying indefinitely, and serve until cancelled or handed over."""
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
         with udp_sock, tcp_sock, ExitStack() as resources:

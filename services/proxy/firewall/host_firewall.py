@@ -1,11 +1,9 @@
 """Opens the host's own firewall for a cluster's packets: iptables, nftables or firewalld.
 
-An `Opening` is one rule that we add to another program's chain. `core.openings` decides what to
-change, and this module reads and writes the rules. What cannot be opened becomes a `Restriction`,
-which tells the user the cause and a fix.
+`core.openings` decides what to change, and this module reads and writes the rules. What cannot be
+opened becomes a `Restriction`.
 
-iptables has two variants, "legacy" and "nft". A *kill switch* is a firewall that denies the
-host's own outgoing connections, as VPN clients do; pods must not bypass it.
+iptables has two variants, "legacy" and "nft".
 
 firewalld lets no other program add rules, so there the pods' bridge is put into the zone `trusted`.
 That allows too much, so a table of our own, the *guard*, limits the bridge to the openings.

@@ -1,7 +1,5 @@
 """Writes nftables tables through netlink, so that no `nft` program is needed.
 
-The module `nft` has the message types and their encoding, and `nfta` the numbers of attributes.
-
 Source: linux/netfilter/nfnetlink.h.
 """
 

@@ -1,9 +1,7 @@
 """Maintains the host's firewall rules for the pod network, and restores them if they are deleted.
 
 There are two nftables tables of our own, which `core.firewall` builds: one isolates the cluster
-from other machines, and one does NAT. In addition, `HostFirewall` adds rules to the host's own
-firewall, so that it lets the cluster's packets through. Those rules are called openings. A table is
-written by committing a list of netlink messages.
+from other machines, and one does NAT. In addition, `host_firewall` adds the openings.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """

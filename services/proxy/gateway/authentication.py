@@ -2,9 +2,6 @@
 
 The module `policies` runs these checks before it forwards a request. For `auth-url`, the gateway
 sends a request of its own to that server, and lets the client through if the status is 2xx.
-
-`Routed` is the client's request with its `Origin`, the connection that it came on. `Rule` is the
-routing rule that it matched. An `Exchange` sends one request to a backend, and relays the response.
 """
 
 import asyncio

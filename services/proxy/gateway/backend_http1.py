@@ -1,14 +1,13 @@
 """The gateway's HTTP/1.1 connection to a backend.
 
-An *exchange* is one proxied request with its response. The methods here have three callers:
+The methods here have three callers:
 
 - The exchange sends its request through the "Upstream" methods, and is called back as the response
   arrives.
 - The gateway times out and closes all members of `connections` through the "Connection" methods.
 - asyncio calls the protocol methods.
 
-The base class batches writes: `_write_soon` keeps its data in `_held` for a moment. While `_held`
-is not empty, the backend has not seen the request.
+Writes are batched, so while `_held` is not empty, the backend has not seen the request.
 """
 
 import asyncio

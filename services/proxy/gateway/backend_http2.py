@@ -1,7 +1,7 @@
 """The gateway's HTTP/2 connection to a backend, shared by many requests.
 
-An *exchange* is one proxied request with its response. Each gets an `Http2Upstream`, through which
-it sends the request, and which calls it back as the response arrives.
+Each exchange gets an `Http2Upstream`, through which it sends the request, and which calls it back
+as the response arrives.
 """
 
 import asyncio

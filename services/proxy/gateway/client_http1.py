@@ -1,22 +1,17 @@
-"""A client's HTTP/1.1 connection to the gateway, the HTTP server behind Ingresses and Gateways.
+"""A client's HTTP/1.1 connection to the gateway.
 
 The connection serves one request at a time:
 
 1. `_advance` parses a request's head, and `dispatch` routes it. That either responds at once, or
-   sets `exchange`: the object that forwards the request to a backend.
+   sets `exchange`.
 2. The rest of the body goes to the exchange as it arrives.
-3. The exchange delivers the response by calling `respond`, `send` and `finish`. When it is done,
-   it resets `exchange` to None.
+3. The exchange delivers the response by calling `respond`, `send` and `finish`. When it is done, it
+   resets `exchange` to None.
 4. Once the response has ended, the connection closes, or goes on to the next request. Pipelined
    requests wait in the reader's buffer until then.
 
 A connection with unread input *lingers* before it closes: it sends its FIN, and discards input
 until the client closes too or `check` aborts it.
-
-The reader keeps unparsed input in `pending`. Its `is_complete` is False while a request's body is
-unfinished, and its `head_bytes` counts the bytes of an unfinished head. The base class provides
-`_write_soon`, which holds data until the loop's next iteration, and `_write`, which sends any held
-data and then its argument.
 """
 
 import asyncio

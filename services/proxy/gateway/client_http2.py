@@ -1,11 +1,7 @@
 """A client's HTTP/2 connection to the gateway, and its streams.
 
 Each stream passes its request to `dispatch`. That either responds at once, or sets the stream's
-`exchange`: the object that forwards the request to a backend, and sends the response back through
-the stream, which implements the protocol `peers.Client`.
-
-On the underlying `ServerStream`, `is_complete` means that the whole request has arrived, and
-`is_ended` that the whole response has been queued for sending.
+`exchange`, which sends the response back through the stream.
 """
 
 import asyncio

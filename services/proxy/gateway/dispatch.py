@@ -1,9 +1,8 @@
 """Routes each request of the gateway, and acts on the rule that matches.
 
 The client connections call `dispatch`. It responds to errors and redirects itself. Otherwise it
-starts an `Exchange`, which forwards the request to a backend, and one more for each mirror. A rule
-with a policy, such as authentication, first holds the request in a `HeldRequest`. If the policy
-admits the request, `dispatch` is called again, with a copy of the rule that has no policy.
+starts an exchange, and one more for each mirror. A rule with a policy, such as authentication,
+first goes through `policies`.
 """
 
 from dataclasses import replace

@@ -1,12 +1,9 @@
-"""Picks the endpoint for each request through the HTTP gateway, and keeps its connection pool.
+"""Picks the endpoint for each request through the gateway, and keeps its connection pool.
 
 A request goes to a port of a Service (`ServicePortRef`) or of an external host (`ExternalRef`).
-Each port that has had requests gets a `_PortState`, whose `Route` lists its endpoints. A
-Service's port follows its EndpointSlices, and is dropped with the last of them. An external host's
-port follows DNS, and is dropped when it is no longer used.
-
-An endpoint has the type `Backend`. A `Balancer` chooses among them, with the help of `Load`, which
-counts their active connections, and `Outliers`, which *ejects* failing ones for a while.
+Each port that has had requests gets a `_PortState`. A Service's port follows its EndpointSlices,
+and is dropped with the last of them. An external host's port follows DNS, and is dropped when it is
+no longer used.
 """
 
 import asyncio

@@ -3,7 +3,7 @@
 `dispatch.py` starts an exchange. The client's and the backend's connections then drive it by
 calling its public methods. The exchange goes through these steps:
 
-1. It picks an endpoint, and takes a pooled connection to it, the *upstream*, or opens one.
+1. It picks an endpoint, and takes a pooled connection to it, or opens one.
 2. It sends the request, and keeps a copy of a small body. If the connection fails before the
    response, it goes back to step 1, unless the backend may have acted on a non-idempotent request.
 3. It relays the response. Whenever one side is slow, it pauses reading from the other.

@@ -1,4 +1,4 @@
-"""The timeouts and connection limits of the gateway, which serves Ingresses and Gateways."""
+"""The timeouts and connection limits of the gateway."""
 
 from pybernetes.primitives.dataclass import dataclass
 

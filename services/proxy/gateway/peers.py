@@ -1,6 +1,6 @@
 """The interfaces between an exchange and its two connections, in any HTTP version.
 
-An *exchange* forwards one request and its response. Each arrow names the interface that is called:
+Each arrow names the interface that is called:
 
     client connection --RequestSink--> exchange --Upstream------> backend connection
     client connection <--Client------- exchange <--ResponseSink-- backend connection

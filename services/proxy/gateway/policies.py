@@ -1,12 +1,8 @@
 """Applies a rule's policy to a request: CORS, authentication, canaries and cookie affinity.
 
 These steps may have to wait, for an auth server or for DNS, so they run in a task. Meanwhile a
-`HeldRequest` stands in for the client's *exchange*, the object that normally forwards its request.
-Then the request is dispatched again, with a copy of the rule that has no policy.
-
-A `Rule` is the rule of an Ingress or route that matched the request. Each of its *targets* is a
-Service port or an external host (`ExternalRef`), and a *backend* is one endpoint of a target.
-`Routed` holds the request, where it came from (`origin`), and its path and query after routing.
+`HeldRequest` stands in for the client's exchange. Then the request is dispatched again, with a copy
+of the rule that has no policy.
 """
 
 import asyncio

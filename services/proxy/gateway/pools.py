@@ -1,11 +1,7 @@
 """The gateway's pools of backend connections, and the dialer that opens those.
 
-Each forwarded request, an *exchange*, first tries a pool's `take`. If that returns None, it calls
-`connect`, which later calls the exchange's `connected` or `not_connected`. A timeout of 0 means
-that there is none.
-
-An exchange has the type `ResponseSink` here. What it gets is an `Upstream`: an HTTP/1.1 connection,
-or one stream of an HTTP/2 connection.
+An exchange first tries a pool's `take`. If that returns None, it calls `connect`, which later calls
+the exchange's `connected` or `not_connected`. A timeout of 0 means that there is none.
 """
 
 import asyncio

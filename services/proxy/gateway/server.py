@@ -1,12 +1,11 @@
 """The HTTP server for Ingresses and Gateways: binds their addresses, and accepts connections.
 
-`routes/publisher.py` calls `apply` with the ports of each *owner*, which is a Gateway or the
-Ingress controller. Each address of a port becomes a `Site`. One task checks the timeouts of all
+`routes/publisher.py` calls `apply` with the ports of each Gateway, and of the Ingress controller:
+their *owners*. Each address of a port becomes a `Site`. One task checks the timeouts of all
 connections, and retries the addresses that could not be bound.
 
-The class `Gateway` is not the API object: it holds the state that all connections share. A client
-connection is first a bare socket, and then in its handshake. Once established, it adds itself to
-`Gateway.clients` and, if it speaks HTTP, to its site's `connections`.
+A client connection is first a bare socket, and then in its handshake. Once established, it adds
+itself to `Gateway.clients` and, if it speaks HTTP, to its site's `connections`.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The state that all connections share in the gateway, which serves Ingresses and Gateways."""
+"""The state that all connections of the gateway share."""
 
 import random
 import socket
@@ -28,7 +28,7 @@ class Timed(Protocol):
 
 
 class Gateway:
-    """Backends, limits, metrics, and everything in flight."""
+    """Backends, limits, metrics, and everything in flight. This is not the API object."""
 
     def __init__(self, endpoints: Endpoints, limits: GatewayLimits, rng: random.Random) -> None:
         self.endpoints = endpoints

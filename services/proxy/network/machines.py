@@ -4,8 +4,7 @@
 traffic for each remote pod CIDR. `KernelRoutes` applies the plan, and keeps an nftables table that
 admits only the peers to the tunnel.
 
-Only control-plane machines serve Ingresses and Gateways. So a worker also gets *relays*: routes
-that send the traffic for their IPs to a control-plane machine. `GatewayRelay` chooses these.
+A worker also gets the routes that `relays` chooses, to Ingresses and Gateways.
 
 The routes and the tunnel outlive the process. A single-machine cluster needs no changes.
 """

@@ -1,7 +1,5 @@
 """Delivers packets for a Service's port to the proxy, though the address is not the host's.
 
-A `Front` (frontend) is the address, port and protocol at which clients reach a Service.
-
 Making the address local would let any user who can create a Service cut the host off from it, and
 have the host answer ARP for it. A policy routing rule takes only the Service's port, as
 kube-proxy's rules do:

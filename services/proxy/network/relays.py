@@ -1,8 +1,8 @@
 """Finds the Ingress and Gateway addresses that a worker routes to a control-plane machine.
 
-The proxy on a worker machine may not read Secrets, so it cannot serve Ingresses and Gateways. Their
-packets are routed unchanged, which keeps the client's address. The EndpointSlice of the API servers
-names the live control-plane machines.
+The proxy on a worker machine may not read Secrets, so it cannot serve Ingresses and Gateways. It
+gets *relays*: routes that send their packets on unchanged, which keeps the client's address. The
+EndpointSlice of the API servers names the live control-plane machines.
 """
 
 from collections.abc import Callable, Collection, Iterable

@@ -4,8 +4,8 @@ A VPN such as Tailscale adds a rule for its own routing table, which is searched
 table and may cover the pod network. While the host has any such foreign rule, this module keeps
 a rule ahead of it: `ip rule add to POD_CIDR lookup main`.
 
-`PortRules` are the proxy's other rules, which match destination ports. They are restored here if
-another program deletes them. The RTMGRP_* constants are those of Linux's netlink headers.
+This module also restores the rules of `port_rules`, if another program deletes them. The RTMGRP_*
+constants are those of Linux's netlink headers.
 """
 
 import asyncio

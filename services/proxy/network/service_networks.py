@@ -1,14 +1,14 @@
 """Makes additional ServiceCIDRs, and a separate load balancer range, local to this machine.
 
-Each gets a kernel route of type `local`, so that the proxy can listen on all its addresses.
-`own_network` adds such a route, and `disown_network` deletes it. The routes carry a tag that
-identifies the cluster as their owner, so that a later proxy process finds them.
+Each gets a kernel route of type `local`, so that the proxy can listen on all its addresses. The
+routes carry a tag that identifies the cluster as their owner, so that a later proxy process finds
+them.
 
 The firewall keeps other machines from reaching the additional ServiceCIDRs, as it does for the
 first Service network. The load balancer range is public.
 
-A ServiceCIDR that overlaps a network in use gets no route. `PortRules` instead adds a routing rule
-for each port of its Services. `PortRules.sweep` deletes the rules that an earlier process left.
+A ServiceCIDR that overlaps a network in use gets no route. Its Services are reached through
+`port_rules` instead.
 """
 
 import asyncio

@@ -6,10 +6,6 @@ proxy relays itself, it also installs `State.allows` as the check in `Network`.
 
 The kernel's table outlives this process, and `State` is saved to a file, so policies stay in force
 during a restart. While there are policies, a pod's address is blocked until `State` knows the pod.
-
-A *front* is an address and port that clients connect to, such as a Service's cluster IP. Its
-*route* lists the backends behind it. The *gateway* is the proxy's HTTP server for Ingresses and
-Gateways.
 """
 
 import asyncio

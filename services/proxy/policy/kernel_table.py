@@ -1,7 +1,6 @@
 """Writes the nftables table that enforces NetworkPolicies to the kernel.
 
-A `Compiler` describes the table in two parts: the `Layout` determines its rules, and the elements
-fill the sets that the rules look up. Usually only what has changed is written.
+Usually only what has changed is written.
 """
 
 import asyncio

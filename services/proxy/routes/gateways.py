@@ -1,15 +1,6 @@
 """The Gateway API controller: serves our classes' Gateways, and writes all related statuses.
 
-Objects are identified by a `Key`: kind, namespace and name. To *compile* an object is to translate
-it into the proxy's routing rules and the object's desired status. `sync` recompiles what is stale:
-routes first, then their Gateways. It works with these collaborators:
-
-- `Kinds` has the informers of the Gateway API's kinds.
-- `Lookups` tracks what is stale. `mark` makes a key stale, and `take` returns and clears the stale
-  keys of a kind. Whatever is looked up within `reading(key)` becomes a dependency of that key, and
-  `mark_dependents` makes everything stale that depends on a changed object.
-- `Publisher` opens a Gateway's ports, and manages its Service.
-- `Writer` queues the API writes, and sends them later, one at a time.
+`sync` recompiles what is stale: routes first, then their Gateways.
 """
 
 from functools import partial

@@ -1,13 +1,6 @@
 """The Ingress controller: serves its Ingresses, and writes their status and Events.
 
-Objects are identified by a `Key`: kind, namespace and name. To "compile" an Ingress is to turn it
-into routing rules. `sync` recompiles the stale Ingresses, and merges the rules of all into one HTTP
-and one HTTPS port. It has three collaborators:
-
-- `Lookups` collects the stale keys: `mark` adds one, and `take` returns and clears those of a kind.
-  If an object that was looked up inside `reading(key)` changes later, `key` becomes stale too.
-- `Publisher` opens the ports, at the addresses of the Ingress controller's own Service.
-- `Writer` queues API writes, and sends them later, one at a time.
+`sync` recompiles the stale Ingresses, and merges the rules of all into one HTTP and one HTTPS port.
 """
 
 from functools import partial

@@ -1,9 +1,4 @@
-"""Chooses the ports at which a Gateway or the Ingress controller listens, by trying to bind them.
-
-A *number* is a port as it is declared; the port that really listens may differ. For example, number
-80 may be served at 127.0.0.1:8080. A `Front` is an IP and port that clients connect to, and a
-`Place` is where a socket for it is bound.
-"""
+"""Chooses the ports of a Gateway or the Ingress controller, by trying to bind them."""
 
 import socket
 from collections.abc import Container, Iterator

@@ -1,20 +1,14 @@
 """Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them.
 
-Each Gateway is an *owner* here, and so is the Ingress controller. An owner's ports listen at:
+An owner's ports listen at:
 
 - the IPs of a LoadBalancer Service that is created for it;
 - 127.0.0.1, under another number if the port's own is not free;
 - the machine's address, with `--ingress-address`. If several owners want the same port there, the
   owner with the oldest Service gets it.
 
-A *number* is a port as the owner declares it; the port that really listens may differ. For example,
-number 80 may be served at 127.0.0.1:8080, which is `{80: 8080}` in `_Owner.localhost_ports`. A
-`Front` is an IP and port that clients connect to.
-
 `publish` recomputes everything for one owner. Whatever affects an owner later, such as a failed
-bind or a lost port, only calls `Lookups.mark` with the owner's key. That marks the owner as stale,
-and the controller then calls `publish` again. `Lookups` also reads objects from the informers, and
-marks an owner when an object that it has read changes. `Writer.add` queues a write to the API.
+bind or a lost port, only marks the owner as stale, and the controller then calls `publish` again.
 
 Where several machines serve the owners (`--ingress-address`), each writes the Services and the
 status. These therefore hold nothing machine-specific, and a port that one machine cannot use only

@@ -1,8 +1,8 @@
 """Starts the route controller when the first Ingress or the Gateway CRD appears.
 
 The rest of the proxy calls `Trigger`, which does nothing while there is no controller. "The L4
-proxy" below is the part that serves Services and host ports; "the gateway" serves HTTP routes.
-Both may want the same `Front`, which is an address and port to listen on. The L4 proxy then wins.
+proxy" below is the part that serves Services and host ports. If it wants the same frontend as the
+gateway, the L4 proxy wins.
 """
 
 import asyncio

@@ -6,13 +6,9 @@ objects from the caches, so its cost does not depend on the size of the cluster.
 The work has three stages:
 
 1. The informers' handlers mark objects as dirty.
-2. `sync` reads those into an `Update`, and applies it. An `Entry` is a Service with its
-   EndpointSlices.
+2. `sync` reads those into an `Update`, and applies it.
 3. `save` writes the changed entries to disk. After a restart, `restore` serves them before the API
    server has answered.
-
-A node's "claims" are the host ports of its pods, which it lists in an annotation. A "machine" is a
-host, which can run several nodes. A `Key` is a Service's (namespace, name).
 """
 
 import asyncio

@@ -11,7 +11,6 @@ One end of such a packet is always in a node's network. The rules go through fou
 4. For each isolation, drop the packets that cross it.
 
 Nodes are elements of sets, so the number of rules does not depend on the size of a fault.
-`core/nft.py` explains how a rule is written.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -1,8 +1,6 @@
-"""Applies a routing rule of the built-in Ingress and Gateway API server to an HTTP request.
+"""Applies a routing rule to an HTTP request.
 
-That covers the choice of a backend, redirects, rewrites and header changes. A `Target` is a
-backend, whereas a *request target* is, as in HTTP, a path with its query. An `Origin` describes the
-client's connection; its `server_name` is None without TLS.
+That covers the choice of a backend, redirects, rewrites and header changes.
 """
 
 import random

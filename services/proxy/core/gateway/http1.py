@@ -1,8 +1,8 @@
 """Converts between HTTP/1.1 and the gateway's `Request` and `Response`.
 
-The readers split a message's headers in two. End-to-end headers are forwarded unchanged. The
-*consumed* headers, such as Host and Content-Length, become attributes of the `Request` or
-`Response`. The headers for the next hop are then written anew from those attributes.
+End-to-end headers are forwarded unchanged. The headers that the readers consume, such as Host and
+Content-Length, become attributes of the `Request` or `Response`. The headers for the next hop are
+then written anew from those attributes.
 """
 
 from typing import Final

@@ -1,8 +1,7 @@
 """The routing model that Ingress and Gateway API objects compile to, and the gateway serves.
 
-The gateway is the proxy's HTTP data plane. A request descends from `Port` through `Listener`,
-`VirtualHost` and `Rule` to a `Target`. The model names Services, not endpoints, so a rollout does
-not change it. Host names are lower case.
+A request descends from `Port` through `Listener`, `VirtualHost` and `Rule` to a `Target`. The model
+names Services, not endpoints, so a rollout does not change it. Host names are lower case.
 """
 
 from collections.abc import Mapping

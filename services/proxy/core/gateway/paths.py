@@ -1,7 +1,11 @@
 """URL path normalization (RFC 3986, section 6.2.2), so that no spelling gets around a route.
 
-`/admin`, `/%61dmin` and `/x/../admin` may all be the same to a backend. So the router looks at up
-to three readings of a path: the standard one, nginx's, and that of the most lenient backend.
+`/admin`, `/%61dmin` and `/x/../admin` may all be the same to a backend. A *reading* is the path
+that some server takes the client's *spelling* to mean. The router looks at up to three:
+
+- The normal reading decodes needless escapes, merges slashes and resolves dot segments.
+- The lenient reading also decodes "%2F", takes a backslash for a slash, and drops `;parameters`.
+- The reading of nginx decodes "%2F" before it resolves dot segments.
 """
 
 import re

@@ -11,12 +11,6 @@ has `locations`: its paths as ingress-nginx would match them, which are checked 
 For example, `/public` is open and `/admin` needs a password. A request for `/public/../admin` gets
 the rule of `/admin`, and is forwarded as `/admin`.
 
-A *reading* is the path that some server takes the client's *spelling* to mean. There are three:
-
-- The normal reading decodes needless escapes, merges slashes and resolves dot segments.
-- The lenient reading also decodes "%2F", takes a backslash for a slash, and drops `;parameters`.
-- The reading of nginx decodes "%2F" before it resolves dot segments.
-
 The entry point is `Router.route`.
 """
 

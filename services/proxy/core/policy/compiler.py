@@ -1,13 +1,7 @@
 """Compiles NetworkPolicies, pods and Service backends to nftables set elements, incrementally.
 
-A change costs only as much as the elements that it affects. To that end, elements name groups
-instead of pods:
-
-- A *selection* is all policies of one direction that have the same `podSelector`.
-- A *group* is the number under which the kernel knows a selection's rules. It exists while it has
-  pods. Each named ingress port has a further group, whatever numbers the pods give that port.
-- A *grant* allows a group some ports of a peer. It yields elements for each pod that the peer's
-  selector matches.
+A group exists while it has pods. Each named ingress port has a further group, whatever numbers the
+pods give that port. A grant yields elements for each pod that its peer's selector matches.
 
 For example, take a policy that lets the pods `app=web` reach port 5432 of the pods `app=db`. The
 selection (ingress, `app=db`) becomes, say, group 7. Each db pod gets an element "this IP is in
@@ -21,9 +15,6 @@ object and adds the new one; what both have cancels out. The calls run this way:
     put_policy -> _count_policy -> _count_rule -> _count_grant    what the groups allow
     put_pod    -> _count_pod                                      the pod as a peer
     both       -> _regroup -> _join_all                           which groups a pod is in
-
-An `Element` is a tuple of an nftables set, a key and, if the set is a map, a value. The rules that
-look packets up in these sets are built by `ruleset.py`, from the `Layout`.
 """
 
 from collections import Counter

@@ -1,10 +1,6 @@
 """Encodes the elements of the nftables sets and maps that enforce NetworkPolicies.
 
-`compiler` decides which elements exist, and `ruleset` has the rules that look them up. The terms:
-
-- A *group* is a number that stands for all policies with the same podSelector, in one direction.
-- A *grant* is an element that allows a group one prefix of peer addresses and one prefix of ports.
-- A *frontend* is an address and port of the proxy, such as a Service's.
+`compiler` decides which elements exist, and `ruleset` has the rules that look them up.
 
 The kernel walks a pod's groups, and a frontend's backends, as linked lists: a map leads from each
 item to the next. The *cursor* is the group that the walk has reached, or START or ALLOWED.

@@ -3,9 +3,8 @@
 A namespace's name and labels are treated as further labels of its pods. Every combination of
 `podSelector` and `namespaceSelector` is then a single label selector.
 
-`compiler.py` turns these policies into sets for the kernel's firewall. For those, a range of
-addresses or ports is split into bit prefixes: the ports 80 to 96 are 80/12 (that is, 80 to 95) and
-96/16.
+For the kernel's sets, a range of addresses or ports is split into bit prefixes: the ports 80 to 96
+are 80/12 (that is, 80 to 95) and 96/16.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

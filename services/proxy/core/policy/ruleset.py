@@ -1,36 +1,27 @@
 """The nftables table that enforces NetworkPolicies: a few fixed chains, and sets with the data.
 
-The sets are filled by `compiler.py`, so most policy changes touch no rule. A *group* stands for all
-policies with the same podSelector, in one direction. A *grant* is a set element that allows a group
-one range of peers and ports. A `Layout` has all that the rules depend on: which sets of grants
-exist, and how long the lists can be. Only the first packet of a connection is checked.
+The sets are filled by `compiler.py`, so most policy changes touch no rule. Only the first packet of
+a connection is checked.
 
 nftables has neither variables nor loops. So fields of the packet serve as variables, lists are
 linked through maps, and a loop is the same rule repeated as often as the longest list needs.
 
 For a connection to a pod, the client's egress and then the server's ingress are checked:
 
-1. The packet's priority is a *cursor*. It walks the pod's groups, which are a linked list in the
-   map `egress` or `ingress`.
+1. The packet's priority is the cursor (see `elements`). It walks the pod's groups, which are a
+   linked list in the map `egress` or `ingress`.
 2. For each group, every set of grants is searched for group, peer and port. There is one set for
-   each *shape*: each combination of prefix lengths in use.
+   each `Shape` in use.
 3. A match sets the cursor to ALLOWED. With any other value at the end, the packet is dropped. So an
    address of the pod network that has no list is closed.
 
-For example, the pod 10.244.0.5 has the ingress groups 3 and 7. The map `ingress` then leads from
-(10.244.0.5, START) to 3, and from (10.244.0.5, 3) to 7. If group 7 admits 10.244.1.0/24 to port 80,
-the set `ingress_24_16` has (7, 10.244.1.0, tcp, 80), and the second step allows such a connection.
-
-For a connection to a *frontend*, a port of the proxy, the proxy would complete any handshake. So
-the packet passes only if the client may reach one of the backends. These are a linked list too; the
-packet's mark and the connection's mark hold the address and port that are being checked. A frontend
-with too many backends is left to the proxy.
+For a connection to a frontend, the proxy would complete any handshake. So the packet passes only if
+the client may reach one of the backends. These are a linked list too; the packet's mark and the
+connection's mark hold the address and port that are being checked. A frontend with too many
+backends is left to the proxy.
 
 The table borrows the priority and both marks, and resets them to 0 (ALLOWED is 0). It runs before
 the tables that usually set marks.
-
-Here a rule is bytes: its matches and actions, joined with `+`. The kernel runs them in order, and
-goes on to the next rule at the first match that fails.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,9 +4,7 @@ Policies are enforced in two places, and `State` serves both. The kernel filters
 sets, whose elements `State.compiler` computes. The proxy relays connections to Services itself, so
 it calls `allows` before it connects a client to a backend. `policy/enforcer.py` feeds in changes.
 
-A *front* is an address and port of the proxy. The *gateway* is its built-in Ingress and Gateway
-controller, which policies can select as if it were a pod. A `Member` is the part of a pod that
-matters to policies, and an `Endpoint` is one end of a connection.
+Policies can select the gateway as if it were a pod.
 
 Enforcement fails closed: an address in the pod network is blocked until its pod is known.
 """

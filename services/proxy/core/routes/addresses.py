@@ -1,11 +1,8 @@
 """Decides where a Gateway or the Ingress controller listens, for `routes/publisher.py`.
 
-Each gets a LoadBalancer Service, at whose IPs the proxy's HTTP gateway listens itself. Each also
-gets ports on the host's 127.0.0.1, so that a browser can reach it. These may have other numbers:
-`host_ports` maps the number of a listener, such as 80, to its port there, such as 8080.
-
-The routing model is a tree: a `Port` has listeners, a listener has virtual hosts, and a virtual
-host has rules. Its `locations` are a second list of rules, in the manner of ingress-nginx.
+Each gets a LoadBalancer Service, at whose IPs the gateway listens itself. Each also gets ports on
+the host's 127.0.0.1, so that a browser can reach it. These may have other numbers: `host_ports`
+maps the number of a listener, such as 80, to its port there, such as 8080.
 """
 
 import hashlib

@@ -2,9 +2,6 @@
 
 These are source ranges, basic auth from a Secret, and external auth, which asks the server in
 auth-url about each request.
-
-`read(name, convert, default)` returns `convert(text)` for the annotation with that name, or
-`default` if it is not set. `values.template` validates a text that may contain nginx variables.
 """
 
 import re

@@ -2,13 +2,6 @@
 
 The controller (`routes/gateways.py`) calls `compile_gateway`, starts to serve the resulting ports,
 and then calls `gateway_status` with their addresses.
-
-A `Problem` is a condition's reason and message. `condition(type, generation, problem)` builds a
-condition whose status is False if there is a problem, and True otherwise. `holds=True` makes the
-status True in spite of a problem.
-
-A listener's `refused`, `conflict` and `unresolved` are the problems, if any, for its conditions
-Accepted, Conflicted and ResolvedRefs. `Cluster` looks up referenced objects, such as Secrets.
 """
 
 from collections.abc import Iterable

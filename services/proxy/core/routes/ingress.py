@@ -1,13 +1,10 @@
-"""Compiles Ingresses to the routing model of the gateway, the proxy's HTTP data plane.
+"""Compiles Ingresses to the gateway's routing model.
 
 The Ingress controller (`routes/ingresses.py`) and `pybernetes why` take three steps:
 
 1. `is_managed` selects the Ingresses that the built-in controller serves.
 2. `compile_ingress` compiles each on its own, so that the result can be cached.
 3. `merge` combines them all into an HTTP and an HTTPS port.
-
-An Ingress whose annotations cannot be honoured is *closed*: its paths respond with an error, rather
-than being served without a restriction that the user asked for.
 """
 
 from collections.abc import Collection, Iterable, Iterator

@@ -2,13 +2,13 @@
 
 One Ingress must not open a way around another's restriction. If Ingress A requires a password for
 shop.example/admin, and B serves shop.example/ without one, then A is the host's *protector*. If we
-cannot enforce a restriction, the host is *closed* and responds with 403.
+cannot enforce a restriction, the host is closed and responds with 403.
 
 Each `Host` is built in three steps:
 
 1. `__init__` finds what applies to the whole host: TLS, a protector, and whether it is closed.
-2. `add` collects each Ingress's entries, one for each path. Of two equal entries, the older wins.
-   A canary Ingress instead takes a share of the requests for the path of a *main* Ingress.
+2. `add` collects each Ingress's entries, one for each path. Of two equal entries, the older wins. A
+   canary's entry instead joins that of its main Ingress.
 3. `finish` has `HostRules` turn the entries into ordered rules.
 """
 

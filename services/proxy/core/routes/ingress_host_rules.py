@@ -1,13 +1,7 @@
 """Turns the paths that the Ingresses have on one host into the gateway's ordered rules.
 
-The Ingress API and ingress-nginx disagree on which path some requests match. So a host on which an
-Ingress restricts access, a *protected* host, gets two lists, and the gateway checks both:
-
-- a rule for each `Entry`, which is a path as the Ingress API matches it;
-- a rule for each `Location`, which is a path as ingress-nginx would match it.
-
-Any other host gets only the first list. A path whose restriction cannot be enforced is *closed*:
-it responds with an error.
+A protected host gets two lists, and the gateway checks both: a rule for each `Entry`, and a rule
+for each `Location`. `ingress_locations` says why. Any other host gets only the first list.
 """
 
 from collections.abc import Iterator

@@ -2,10 +2,7 @@
 
 `ingress.merge` calls `combine`. Each host is built by a `Host`, and is reused while its Ingresses
 stay the same. This module decides what involves several hosts: which host gets a server-alias, and
-which default backends serve DEFAULT_HOST, the host that gets the requests for unknown names.
-
-An `Entry` is one path of one host, and a `Location` is such a path as ingress-nginx would match it.
-An Ingress is *protected* if it restricts access, for example with a password.
+which default backends serve DEFAULT_HOST.
 """
 
 from collections.abc import Iterable

@@ -1,13 +1,11 @@
 """Computes the `location` blocks that ingress-nginx would write for each host.
 
-The Ingress API and ingress-nginx disagree on which path some requests match. Our HTTP gateway
-follows the API, with one exception, so that an Ingress written for ingress-nginx stays safe: a
-*protected* location, one that restricts access, gets every request that ingress-nginx would
-give it.
+The Ingress API and ingress-nginx disagree on which path some requests match. The gateway follows
+the API, with one exception, so that an Ingress written for ingress-nginx stays safe: a protected
+location gets every request that ingress-nginx would give it.
 
 `by_host` merges the paths of all Ingresses into a list of locations for each host, and
-`in_match_order` sorts such a list as nginx would try it. A *canary* Ingress takes a share of
-another Ingress's traffic, by ingress-nginx's `canary` annotation.
+`in_match_order` sorts such a list as nginx would try it.
 
 Source: ingress-nginx's controller.go, location.go and nginx.tmpl.
 """

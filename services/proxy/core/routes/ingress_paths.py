@@ -1,7 +1,5 @@
 """Matches, ranks and rewrites the paths of an Ingress as ingress-nginx does.
 
-`Settings` holds the parsed ingress-nginx annotations of the Ingress.
-
 Unlike in ingress-nginx, `ImplementationSpecific` is a string prefix, and an `Exact` path without
 access restrictions is never a regex.
 """

@@ -1,15 +1,10 @@
 """Builds the routing rules of one Ingress from its spec and its parsed annotations.
 
-Each path yields an `Entry`, its rules by the Ingress API, and a `Location`, the same path as
-ingress-nginx sees it. Annotations and the default backend add further entries. Other Ingresses play
-no part here: `ingress_hosts` combines those that share a host.
+Each path yields an `Entry` and a `Location`. Annotations and the default backend add further
+entries. Other Ingresses play no part here: `ingress_hosts` combines those that share a host.
 
-Rules start as copies of `settings.template`, which holds what the annotations say. A rule with a
-`status` is *closed*: it responds with that error and forwards nothing. A *protected* rule restricts
-access, so its requests must never fall through to another rule.
-
-A `Rank` orders the entries of one host: lower ranks are tried first. An entry is *implied* if the
-Ingress does not name its host and path, so another Ingress may override it without a conflict.
+Rules start as copies of `settings.template`. The requests of a protected rule must never fall
+through to another rule.
 """
 
 import re

@@ -1,9 +1,8 @@
 """Validates a Gateway's listeners, and attaches routes to them.
 
 A Gateway is compiled in three steps: `validate` its listeners, `attach` each route, and convert
-each listener with `model_of`. A `Problem` is the reason and message of a status condition, and
-`Cluster` looks up other objects, such as Secrets. A host name is exact, a wildcard such as
-`*.example.com`, or "" for all hosts.
+each listener with `model_of`. A host name is exact, a wildcard such as `*.example.com`, or "" for
+all hosts.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,4 @@
-"""Compiles the matches of HTTPRoutes and GRPCRoutes, and ranks them by Gateway API's precedence.
-
-`checked_path` and `checked_regex` return a valid path or pattern, and raise Invalid for any other.
-"""
+"""Compiles the matches of HTTPRoutes and GRPCRoutes, and ranks them by Gateway API's precedence."""
 
 import re
 from collections.abc import Iterable

@@ -1,8 +1,4 @@
-"""Parses the ingress-nginx annotations for CORS, canaries and cookie affinity.
-
-`read(name, parse, default)` returns the parsed value of an Ingress's annotation
-`nginx.ingress.kubernetes.io/NAME`, or the default if it is absent.
-"""
+"""Parses the ingress-nginx annotations for CORS, canaries and cookie affinity."""
 
 from typing import Final
 

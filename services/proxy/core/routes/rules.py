@@ -1,8 +1,7 @@
 """Compiles one HTTPRoute, GRPCRoute or TLSRoute, independently of the Gateways it attaches to.
 
-The result is a list of the `Rule`s that the built-in gateway serves. A `Rule` has exactly one
-match, so a rule of the spec with three matches becomes three. Each comes with a `Rank`, the sort
-key that gives its precedence.
+Each rule of the result has exactly one match, so a rule of the spec with three matches becomes
+three.
 """
 
 import re

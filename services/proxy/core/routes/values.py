@@ -1,7 +1,7 @@
 """Reads the values of an Ingress's annotations: `Reader`, and the conversions to pass to it.
 
 For example, `Reader(annotations)("ssl-redirect", boolean, True)` reads the annotation
-`nginx.ingress.kubernetes.io/ssl-redirect`. NGINX is that prefix.
+`nginx.ingress.kubernetes.io/ssl-redirect`.
 """
 
 import re
