@@ -18,7 +18,7 @@ def claim() -> None:
     """Mark this process as our own and set it up. Call this before importing anything else."""
     global is_claimed
     is_claimed = True
-    bytecode.cache_if_missing()  # keep .pyc files in a private cache if the installation has none
+    bytecode.cache_if_missing()
     disable_grpc_fork_handlers()
     # If the caller has left SIGCHLD ignored, the kernel would discard the children's exit codes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)

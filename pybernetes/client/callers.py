@@ -133,7 +133,6 @@ class Callers:
         token = token.strip() if scheme.lower() == "bearer" else ""
         token = token or self._find_other_token(request)
         if not token:
-            # `refusal` says why the client's certificate failed verification, if it did.
             raise Unauthorized(request.peer.refusal or "no credentials")
         token_hash = sha256(token.encode()).digest()
         try:
@@ -142,7 +141,7 @@ class Callers:
             raise Unauthorized(f"TokenReview failed: {error.message}") from error
         if not review.status.authenticated:
             raise Unauthorized(review.status.error or "invalid bearer token")
-        request.peer.authenticated()  # frees the connection from the limits on anonymous ones
+        request.peer.authenticated()
         return _user_of(review.status.user)
 
     async def admit(self, request: Request) -> None:

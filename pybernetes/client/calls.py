@@ -276,7 +276,7 @@ class Calls:
             metadata=self._metadata,
             wait_for_ready=True,
         )
-        self.requests.watched()  # counts the watch in the request metrics
+        self.requests.watched()
         event_count = 0
         try:
             if on_open is not None:

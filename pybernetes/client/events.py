@@ -126,8 +126,7 @@ class EventRecorder:
         self._has_pending = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
-        # `settle` waits until a cluster has no pending work. Registering here lets it see our
-        # unsent events, through `name` and `left`.
+        # Registering here makes `settle` wait for our unsent events.
         self._progress = client.progress
         self._progress.add(self)
 
@@ -206,7 +205,7 @@ class EventRecorder:
             while not self._pending:
                 self._has_pending.clear()
                 self._idle.set()
-                self._progress.moved()  # lets `settle` check again for pending work
+                self._progress.moved()
                 await self._has_pending.wait()
             self._sending = self._next_batch()
             async with TaskGroup() as tasks:

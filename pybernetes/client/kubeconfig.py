@@ -31,7 +31,7 @@ DEFAULT_PATH = ".kube/config"
 
 
 PROXY = "proxy"
-"""The name of the context for the service proxy (our kube-proxy) in a new node's kubeconfig."""
+"""The name of the context for the proxy in a new node's kubeconfig."""
 NODE_SETTINGS = "pybernetes.io/node"
 """An extension of a cluster entry that holds the flags of the cluster's node agents."""
 

@@ -125,7 +125,6 @@ class Elected:
             started_s = _loop_time_s()
             outcome = await self._try_acquire_or_renew()
             if outcome is not _Outcome.UNKNOWN:
-                # Tell those who wait for this component's work that a standby has none pending.
                 self._client.progress.stand_by(stands_by=outcome is _Outcome.HELD_BY_OTHER)
             if outcome is _Outcome.HELD_BY_US:
                 return started_s + self._renew_s

@@ -52,7 +52,7 @@ class PeerTls:
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
         """Call `attempt`, which opens a connection, with a context that accepts the server.
 
-        Raises what `attempt` raises.
+        After a refusal, it may be called again with another context. Raises what `attempt` raises.
         """
         first_context = self._preferred_context
         try:

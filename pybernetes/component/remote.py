@@ -105,8 +105,6 @@ class Remote:
             )
 
         try:
-            # `connect` calls `attempt` with an SSL context. If the server's certificate is
-            # rejected, it may try once more with another context.
             async with await self._tls.connect(attempt) as response:
                 raw = await _read_body(url, response.content)
                 if not 200 <= response.status < 300:

@@ -141,8 +141,7 @@ def _run_to_end(program: str, settings: C, start: Start[C]) -> int:
     try:
         uvloop.run(main(), loop_factory=EventLoop)
     except Exception as error:
-        causes = leaves(error)  # flattens exception groups
-        # `Fatal` is an intentional exit with a message, rather than a crash.
+        causes = leaves(error)
         unexpected = [cause for cause in causes if not isinstance(cause, crashes.Fatal)]
         has_bug = any(isinstance(cause, BUGS) for cause in unexpected)
         if has_bug or (unexpected and started.is_set()):

@@ -122,7 +122,7 @@ class WorkQueue(Generic[K]):
         if delay_s <= 0:
             self.add(key)
             return
-        source = timers.source()  # the event loop, or a cluster clock that tests can move
+        source = timers.source()
         due = source.time() + delay_s
         if key in self._timers:
             existing_due, timer = self._timers[key]

@@ -1,4 +1,4 @@
-"""The Node annotations that the node agent, our kubelet, shares with other components."""
+"""The Node annotations that the node agent shares with other components."""
 
 from typing import Final
 

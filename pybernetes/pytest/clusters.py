@@ -127,7 +127,7 @@ class Clusters:
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
         ):
-            with checking(name, str(size)):  # adds the name and the value to a ValueError
+            with checking(name, str(size)):
                 is_size_set = bool(parse_size(str(size)))
                 if is_size_set and not nodes:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")

@@ -162,7 +162,6 @@ async def operator(
         webhook_port=webhook_port,
         host_network=host_network,
     )
-    # Only a cluster that runs directly on this machine has a `spec`.
     if settings.has_webhooks and cluster.spec is None:
         subject = "deploy: a webhook" if project else "webhook_service:"
         raise ValueError(f"{subject} needs a cluster on this machine, outside Docker")
@@ -189,8 +188,6 @@ async def _prepare(
     exit_stack = AsyncExitStack()
     if settings.deploy:  # `apply` records what the teardown must delete
         await namespace.apply(*settings.deploy.objects, force=True)
-    # The operator reaches the API server through a proxy, which injects the test's faults and logs
-    # the requests.
     faults, log = faults_and_log(namespace)
     launching = launch(
         command,

@@ -296,7 +296,7 @@ class _Common:
         return Requests(self._operations)
 
 
-@with_usage  # a call with wrong arguments then shows the method's parameters
+@with_usage
 class AsyncPyb(_Common):
     """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
 

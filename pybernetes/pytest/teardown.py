@@ -159,7 +159,7 @@ class _Teardown:
             for ref in await self._webhooks_of_this_test(started):
                 await self._delete(ref)
             if started.operator.webhooks is not None:
-                await started.operator.webhooks.suspend()  # sets `failurePolicy: Ignore`
+                await started.operator.webhooks.suspend()
         # Release the leader's lease only if no other namespace has an operator.
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
@@ -167,8 +167,7 @@ class _Teardown:
 
     async def _webhooks_of_this_test(self, started: StartedOperator) -> list[ObjectRef]:
         """Return the admission configurations for an operator that are newer than the namespace."""
-        # The operator's proxy to the API server logs a "claim" for each such object that the
-        # operator writes itself.
+        # The claims include each such object that the operator writes itself.
         refs = [
             ObjectRef(resource, claim.name)
             for claim in started.operator.proxy.log.claims.values()
@@ -177,7 +176,6 @@ class _Teardown:
         ]
         if webhooks := started.operator.webhooks:
             refs += [ObjectRef(resource, name) for resource, name in webhooks.created]
-            # `originals` are the existing objects that were changed for the operator.
             for resource, obj in webhooks.originals:
                 if resource in WEBHOOK_CONFIGURATIONS and self._is_newer_than_namespace(obj):
                     refs.append(ObjectRef(resource, obj["metadata"]["name"]))

@@ -196,8 +196,6 @@ async def inputs_of(
         by_kind["ConfigMap"], by_kind["Secret"], allocatable=node.status.allocatable
     )
     try:
-        # In the Secrets that `deploy.serving` names, the webhook's certificate is replaced by
-        # `certificate()`, which the API server trusts.
         return containers.resolve_inputs(
             pod, deploy.container, references, overrides, certificate(), deploy.serving
         )

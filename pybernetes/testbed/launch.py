@@ -151,7 +151,6 @@ async def _redirect_webhooks(
     async with AsyncExitStack() as on_failure:
         on_failure.push_async_callback(webhooks.restore)
         if settings.deploy:
-            # `publish` returns a port of the host that leads to the port in the sandbox.
             on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
             routes = {service: on_host[port] for service, port in port_by_service.items()}
             await webhooks.add(settings.deploy.webhooks, routes)

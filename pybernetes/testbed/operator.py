@@ -171,7 +171,6 @@ class Operator:
         self._started_at = time.monotonic()
         self._is_starting = True
         try:
-            # The reaper is a wrapper script that starts the command.
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
                 process = Process(self.command, self._env, self._cwd, self._append_output, reaper)
             self._process = process
@@ -215,8 +214,6 @@ class Operator:
         env = self._env
         # These are the names by which the operator may identify itself as a Lease's holder.
         holder_names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
-        # A claim is a logged write that would block others after the operator's end. Those with
-        # `is_heartbeat` are writes to Leases and peerings.
         claims = [claim for claim in log.claims.values() if claim.is_heartbeat]
         for claim in claims:
             with suppress(errors.NotFound, LookupError):

@@ -118,7 +118,6 @@ class Rewinder:
                 for start in range(0, len(writes), etcd.TXN_KEYS):
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])
                     await self._kv.Txn(batch, timeout=etcd.CALL_S)
-                # `ignore_blocked` does not wait for pods that cannot start, or for failing writes.
                 await self._components.settle(SETTLE_S, ignore_blocked=True)
         except (grpc.RpcError, ApiError, NotSettledError):  # too large, compacted, busy or crashed
             return False

@@ -391,7 +391,7 @@ class OneResponse(Call):
                 encoding = dict(self._response_headers or ()).get(b"grpc-encoding", b"identity")
                 self._reader = MessageReader("CLIENT", self._method.receive_max, encoding)
             if self._stream is not None:
-                self._stream.consumed(len(data))  # flow control: lets the server send more
+                self._stream.consumed(len(data))
             for message in self._reader.feed(data):
                 if self._raw_response is not None:
                     raise RpcStatus(grpc.StatusCode.INTERNAL, "Too many responses to one request")

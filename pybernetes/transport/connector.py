@@ -323,7 +323,6 @@ class Connector:
                 ssl=self._newest_context,
                 server_hostname=(self._server_name or host) if self._get_tls else None,
             )
-            # The connection calls `before_tick` once in each keepalive period.
             connection.before_tick = partial(self._apply_failover_limits, connection, transport)
             connection.before_tick()
         self._target_by_connection[connection] = target

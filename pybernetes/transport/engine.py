@@ -103,7 +103,7 @@ class Http2Connection(asyncio.Protocol):
         self._feed_engine: Callable[[bytes], object] = self.engine.receive_data
         """Feeds bytes to the engine. A subclass may replace it, to repair the bytes first."""
         self.is_open = False
-        self._transport = CLOSED  # a stand-in while there is no transport
+        self._transport = CLOSED
         self._is_receiving = False
         """Whether `data_received` is running, which flushes at its end anyway."""
         self._is_flush_scheduled = False

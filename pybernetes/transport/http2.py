@@ -161,6 +161,7 @@ class ServerStream(Stream):
 
 
 Accept = Callable[[ServerStream], StreamHandler]
+"""Takes a new stream, and returns the handler of its events."""
 
 
 class ServerConnection(MultiplexedConnection):

@@ -63,7 +63,7 @@ class KeyPair:
 def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
     """Load a certificate and key into a context. Raises OSError, including ssl.SSLError."""
     cert_pem, key_pem = pem
-    # The ssl module loads only from paths, so `path_to` provides the bytes as files.
+    # The ssl module loads only from paths.
     with path_to(cert_pem) as cert, path_to(key_pem) as key:
         context.load_cert_chain(cert, key, password="")
 

@@ -160,7 +160,6 @@ class _TlsListener:
         """The established connections, which must be checked again if a CA is removed."""
         self._revocations: Revocations | None = None
         if isinstance(tls, ReloadingContext) and tls.bundle is not None:
-            # This watches the CA bundle, and calls `_close_all_revoked` whenever a CA is removed.
             self._revocations = Revocations(tls.bundle, tls.pair, self._close_all_revoked)
 
     async def start_serving(self) -> None:

@@ -28,7 +28,6 @@ class Revocations:
 
     def refuses(self, chain: list[bytes]) -> bool:
         """Return whether a certificate (DER), with its intermediates, is no longer trusted."""
-        # `refusal` returns the verification error, or "" for a valid chain.
         if self._verifier is None or not self._verifier.refusal(chain):
             return False
         # The chain's CA may have been added after the verifier was made, so try the newest CAs.

@@ -116,7 +116,7 @@ class ServerCall(Context):
             self._single_request_reader = MessageReader(
                 "SERVER", self._server.receive_max, encoding
             )
-        self._stream.consumed(len(data))  # reopens the flow-control window
+        self._stream.consumed(len(data))
         for message in self._single_request_reader.feed(data):
             if self._single_request is not None:
                 raise RpcStatus(grpc.StatusCode.INTERNAL, "Too many requests in one call")

@@ -154,7 +154,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     listeners.on_release = http_routes.on_port_released
     tasks.create_task(lifecycle.run(predecessor, firewall.opened), name="lifecycle")
     proxy.informers.start()
-    return Service(lifecycle.drain)  # the process's runner calls `drain` at shutdown
+    return Service(lifecycle.drain)
 
 
 def _create_shared_parts(
@@ -192,8 +192,6 @@ def _create_routing(
     networks = cluster_networks(config)
     port_rules = PortRules(networks.services) if has_host_bridge(config) else None
     http_routes = Trigger(proxy)
-    # If the HTTP gateway holds a port that a Service needs, the gateway gives it up. Other bind
-    # errors are reported.
     on_bind_error = http_routes.with_port_yielding(warnings.report_bind_error)
     rng = random.SystemRandom()
     failure_events = FailureEvents(proxy.events, proxy.informers, proxy.engine.network, progress)
@@ -213,7 +211,6 @@ def _create_routing(
     resources.callback(listeners.stop)
     dns_ttl_s = KUBEADM_TTL_S if config.strict else TTL_S
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
-    # No Service may take the reserved addresses, such as those of DNS and the API server.
     compiler = Compiler(reserved_fronts(config), networks)
     faults = _create_faults(proxy, listeners, compiler, http_routes, rootless)
     follower = Follower(
@@ -376,8 +373,7 @@ def _create_host_network(config: Config, bound: Bound, resources: AsyncExitStack
     # Some clusters replace the ports that they cannot bind with higher ones.
     if port_mapping := high_ports.of(config.rootless_network):
         network = HighPorts(port_mapping, services, bound)
-    # Cluster IPs outside 127.0.0.0/8 are made local by a route ("AnyIP"). An eBPF program then
-    # *steers* their connections to the listeners, which thus occupy none of the host's ports.
+    # Steered listeners occupy none of the host's ports.
     if anyip.is_needed(config.service_cidr):
         from .relay.steering import attached  # only as root
 

@@ -51,15 +51,15 @@ def _remove_for_services(config: Config) -> None:
     if has_host_bridge(config):
         networks = cluster_networks(config)
         ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
-    anyip.remove(config.service_cidr)  # the route that makes all cluster IPs local addresses
+    anyip.remove(config.service_cidr)
 
 
 def _remove_for_pods(config: Config) -> None:
     """Remove what is named after the pod network or its bridge."""
     if has_host_bridge(config):
         routing_rules.set_pod_rule(cluster_networks(config).pods, is_wanted=False)
-    if anyip.is_needed(config.service_cidr):  # the Service network is outside 127.0.0.0/8
-        machines.KernelRoutes(config).remove()  # the routes to pods on other machines
+    if anyip.is_needed(config.service_cidr):
+        machines.KernelRoutes(config).remove()
     Firewall(config).remove()
     policies.remove(config)
     faults.remove(config)

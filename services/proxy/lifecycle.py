@@ -38,11 +38,7 @@ log = get_logger("app")
 
 
 class Lifecycle:
-    """Starts and stops the parts that have listening sockets.
-
-    `follower` watches Services and applies them to `listeners`. `http_routes` serves Ingresses and
-    Gateways. `proxy.engine` relays connections. `proxy.writers` runs the tasks that a freeze stops.
-    """
+    """Starts and stops the parts that have listening sockets."""
 
     def __init__(
         self,

@@ -60,7 +60,6 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
         try:
             if clock.now() >= not_before + (not_after - not_before) * RENEWED_AT:
                 request, key = _create_signing_request(user)
-                # `sign` creates the CertificateSigningRequest, and waits for the certificate.
                 newest = _KeyPair(await ByClient(client).sign(request), key)
             # no await in between, so connections never see a mismatched certificate and key
             if newest != in_files:

@@ -72,7 +72,6 @@ def is_same_cause(attempt: Attempt, other: Attempt) -> bool:
     other_plan = other.plan
     if _comparable_differences(attempt) != _comparable_differences(other):
         return False
-    # `is_terminating` marks a fault that shows the operator a stale, half-finished deletion.
     if plan.is_terminating != other_plan.is_terminating:
         return False
     fail_at_same_step = attempt.step == other.step

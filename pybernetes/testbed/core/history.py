@@ -59,7 +59,7 @@ class Change:
 
     def paths(self, ignores: Ignores) -> set[Path]:
         """Return the paths of the changed fields, disregarding changes of times and addresses."""
-        # Passing `random_words`, even an empty one, masks values such as times and addresses.
+        # Times and addresses are masked, although no words are.
         old = ignores.fields(self.key, self.old, random_words=()) if self.old else {}
         new = ignores.fields(self.key, self.new, random_words=()) if self.new else {}
         return {path for path, _ in old.items() ^ new.items()}

@@ -63,10 +63,7 @@ class Ledger:
             entry.first_difference = prefix + attempt.differences[0].title
 
     def record_repetition(self, repetition: Attempt) -> None:
-        """Confirm a suspect if the repeated run shares a symptom with it.
-
-        A symptom is a difference without the name of its object.
-        """
+        """Confirm a suspect if the repeated run shares a symptom with it."""
         repetition = self._with_current_differences(repetition)
         suspect = self.suspect(repetition.plan)
         if suspect and repetition.has_fired and repetition.symptoms & suspect.symptoms:

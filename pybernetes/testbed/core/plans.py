@@ -295,7 +295,7 @@ def _kinds_for(request: Request) -> tuple[str, ...]:
     """Return the kinds of plan that can disturb a request."""
     if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAM_SUBRESOURCES:
         return ()
-    if request.changed:  # a write that succeeded and was not a no-op
+    if request.changed:
         kinds = ("kill", "fail", "lost-response")
         return (*kinds, "conflict") if request.is_conditional else kinds
     if request.verb in ("get", "list") and not request.allows_stale:
@@ -317,7 +317,6 @@ def _fault_sites(
         if not (kinds := _kinds_for(request)):
             continue
         name = f"{request.generate_name}*" if request.generate_name else request.name
-        # `masked_name` replaces generated words, so that `web-x7k2p` becomes `web-*`.
         selector = Fault(
             "fail",  # the caller replaces the action
             verb=request.verb,

@@ -209,7 +209,7 @@ class Reference:
         objects.update(state.changed)
         groups: dict[Key, _Group] = {}
         for key, obj in objects.items():
-            if obj is not None:  # None marks a deleted object
+            if obj is not None:
                 group = groups.setdefault(self._masked_key(key), _Group())
                 group.count += 1
                 for path, values in self._ignores.fields(key, obj, generated_words).items():
@@ -283,10 +283,8 @@ class Reference:
             values = group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
-            # MASKED replaces a value that is only a time, a UID or an address.
             if not expected and path[0] == "status" and set(values) == {MASKED}:
                 continue  # an extra time in the status, such as that of the last error
-            # CURRENT replaces an observedGeneration that is up to date.
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
                 continue  # no client would wait longer than in an undisturbed run
             if (key, path) in self._random_fields or has_single_sample:

@@ -143,8 +143,7 @@ def _last_step_lines(
     only_holds_watches = kind == "downtime" and attempt.has_webhooks
     if only_holds_watches:
         restart = ["operator.kill()", "fault.discard()", *restart]
-    # `has_churned` means that the operator kept writing during the fault, so `settle` would never
-    # return.
+    # While the operator keeps writing, `settle` would never return.
     let_operator_act = "time.sleep(1)" if attempt.has_churned else SETTLE
     if attempt.blocked_s:  # the step waits for the operator, so a timer must end the fault
         action = (

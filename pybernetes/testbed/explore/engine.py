@@ -58,7 +58,7 @@ async def explore(
     options, ExploreError and ClusterError. Nothing is left running, also after a cancellation.
     """
     began = time.monotonic()
-    stage = Stage()  # tells error messages how far a run has come
+    stage = Stage()
     exploration = None
     on_progress(Progress(done=0, total=0, findings=0))
     async with ClusterPool() as pool:
@@ -109,8 +109,6 @@ class _Exploration:
         async with task_group() as tasks:
             self._tasks = tasks
             for plan in self._plans:
-                # There are two limits: `live` on the runs that exist, even if they only wait,
-                # and the slots on the runs that are working.
                 await self._slots.live.acquire()  # `_explore_plan` releases it
                 # The task takes its own slot. Waiting for one here lets repetitions go first.
                 async with self._slots.hold():

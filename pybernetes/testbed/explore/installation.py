@@ -48,7 +48,6 @@ async def prepare(
             raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
         options = replace(options, jobs=1)
     snapshot = await _set_up(pool, origin, scenario, options, launch_settings)
-    # `decode` returns (key, object), or None for a record that runs are not compared by.
     objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
     initial_objects = dict(filter(None, objects))
     return SharedSetup(
@@ -116,8 +115,6 @@ async def _set_up(
         except (BadRequest, Invalid) as error:
             raise ValueError(f"namespace: {error.message}") from None
         components = await pool.components(spec)
-        # `settle` waits until the components have no work left, apart from pods that cannot start
-        # and writes that keep failing. `slowdown` stretches the timeout on a busy machine.
         settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
         if launch_settings.deploy:
             from ..deploy import install

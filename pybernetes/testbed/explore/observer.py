@@ -210,7 +210,6 @@ class Observer:
             new=obj,
             is_derived=key in self._derived,
         )
-        # A change is idle if it touches only ignored fields, or whole-second times in the status.
         if not change.is_idle(self._ignores):
             self.history.append(change)
             self.change_counts[key] += 1

@@ -142,8 +142,8 @@ class Options:
     ) -> str:
         """Return the source code that starts the operator in a test that reproduces a finding.
 
-        `pyb` is our pytest fixture. `pause_s` is the operator's longest pause. `literal` writes a
-        value as Python code, with `pyb.namespace` wherever the value has `random_namespace`.
+        `pause_s` is the operator's longest pause. `literal` writes a value as Python code, with
+        `pyb.namespace` wherever the value has `random_namespace`.
         """
         quiet_s = max(self.quiet_s, math.ceil(pause_s))
         values = {

@@ -260,7 +260,6 @@ class _Run:
                 if not (actual := await self._find_for_assertion(path, reference)):
                     return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"
                 objects[reference.ref] = actual[0]
-            # `programs` are the compiled CEL expressions, which refer to `objects` by name.
             if problem := step.checks.describe_failures(step.programs, objects):
                 return f"{path}: {problem}"
             for index, command in enumerate(step.checks.commands):

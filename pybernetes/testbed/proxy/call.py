@@ -158,7 +158,7 @@ class Call:
         incoming = self._incoming
         target = http.split_target(incoming.target).decode("latin-1")
         lines = ((name, value) for name in incoming.headers for value in incoming.headers.all(name))
-        headers = end_to_end(lines)  # without the hop-by-hop headers
+        headers = end_to_end(lines)
         if self._injection and self._action == "stale_list":
             path, _, _ = target.partition("?")
             target = f"{path}?{self._stale_query(verb, self._injection.revision)}"

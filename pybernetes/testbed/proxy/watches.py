@@ -117,7 +117,6 @@ class WatchRelay:
 
     def _enqueue(self, event: bytes) -> None:
         event_type, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
-        # The log keeps the newest resourceVersion that the proxy has seen.
         self._log.note_revision(self._request, revision)
         is_work = event_type != "BOOKMARK" and not self._request.is_heartbeat
         arrived_at = None if self._is_listing else time.monotonic()

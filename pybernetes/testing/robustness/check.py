@@ -82,7 +82,7 @@ class _KeyedRequest(NamedTuple):
 
 def check_history(history: History, guarantees: Guarantees = ALL) -> CheckResult:
     """Run all checks on a history."""
-    recorded = record(history.watches)  # merges the events of the watches on all keys
+    recorded = record(history.watches)
     violations = list(recorded.violations)
     # Only the revisions before the first gap can be replayed.
     complete_events = {
@@ -101,7 +101,7 @@ def check_history(history: History, guarantees: Guarantees = ALL) -> CheckResult
         return CheckResult(
             tuple(violations), revisions=len(complete_events), searched=0, undecided=0
         )
-    ordered = order(history.calls, world)  # orders the calls by revision and checks each response
+    ordered = order(history.calls, world)
     violations += ordered.violations
     for watch in history.watches:
         violations += check_watch(watch, ordered, bookmarks=guarantees.bookmarks)

@@ -92,7 +92,7 @@ async def run(plan: Plan, directory: Path) -> Report:
     started_s = time.monotonic()
     rng = random.Random(plan.seed)
     history = History()
-    recorded = Record()  # the events that the watches on all keys receive
+    recorded = Record()
     violations: list[str] = []
     async with AsyncExitStack() as resources:
         target, endpoints = await _set_up(plan, directory, rng, history, resources)
@@ -104,7 +104,7 @@ async def run(plan: Plan, directory: Path) -> Report:
         except* (Violation, NotReplaced) as errors:
             violations += _error_messages(errors)
         for member in target.members:
-            violations += member.exits  # describes each unexpected exit
+            violations += member.exits
             violations += _logged_bugs(member)
     guarantees = plan.promises
     judgement = await asyncio.to_thread(check_history, history, guarantees)

@@ -42,9 +42,8 @@ def authenticated(
 ) -> Accept:
     """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
 
-    An `Accept` takes a new HTTP/2 stream and returns the handler of its events. `check` verifies
-    the credentials in the headers, in a task that `run` starts. It returns the authenticated peer,
-    or None if they are invalid.
+    `check` verifies the credentials in the headers, in a task that `run` starts. It returns the
+    authenticated peer, or None if they are invalid.
     """
 
     async def authenticate_and_dispatch(stream: ServerStream, buffer: _BufferedStream) -> None:

@@ -279,7 +279,6 @@ class _ProtocolSniffer(asyncio.Protocol):
         if tls is not None:
             self._hand_over(is_http2=tls.selected_alpn_protocol() == "h2")
         elif self._front.admit(self):
-            # If there are too many anonymous connections, the oldest is aborted.
             self._front.anonymous.add(self, close=self.abort)
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self._front.limits.head_s, self.drain)

@@ -71,10 +71,9 @@ class Http1Connection(asyncio.Protocol):
         self.server = server
         self._anonymous_key = object()
         """The key in `server.anonymous`. Using `self` would make a reference cycle."""
-        # Once the client has authenticated, a call of `peer.authenticated` ends its anonymity.
         peer = replace(peer, authenticated=partial(server.anonymous.discard, self._anonymous_key))
         self.peer = peer
-        self.transport = CLOSED  # a placeholder while there is no connection
+        self.transport = CLOSED
         self.is_lost = False
         self.is_draining = False
         """Whether to close once the requests already received are handled."""
@@ -109,7 +108,6 @@ class Http1Connection(asyncio.Protocol):
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
         if self.peer.certificate is None:
-            # If there are too many anonymous connections, the oldest is aborted.
             self.server.anonymous.add(self._anonymous_key, self.abort)
         self._become_idle()
         self.server.register_http1(self)

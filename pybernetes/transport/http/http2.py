@@ -47,8 +47,6 @@ class Http2Exchange:
 
     It has three groups of methods. The stream calls the first to report its events. The request's
     `Body` calls the second as it is read. The handler calls the third to write the response.
-
-    The *window* is HTTP/2's flow-control window: how many more bytes the client may send.
     """
 
     def __init__(self, server: Server, stream: ServerStream) -> None:

@@ -81,7 +81,6 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
     records = [record for record in wire.parse_answers(response) if record.rtype in record_types]
     if chase.fallback and not any(map(_is_usable_address, records)):
         return chase.fallback
-    # An encoded record is its owner, followed by the rest, which `wire.record` builds.
     upstream_records = [
         (chase.owner if record.name == chase.target else record.name)
         + wire.record(record.rtype, record.ttl_s, record.data)
@@ -113,13 +112,10 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     name = query.name
     owner = wire.OWNER_IS_QUESTION  # a compression pointer to the name in the question
     for _ in range(ALIASES_MAX):
-        # The user's DNS configuration, `target_of`, may rewrite the name or give it fixed records.
-        # Without one, the target is the name itself and has no fixed records.
         try:
             target = zone.target_of(name) if zone.target_of else Target(name, name, {})
         except ValueError:  # a rewrite has made an invalid name
             break
-        # This is either the name's records by type, or a `Missing` that says why there are none.
         record_sets = target.records or zone.lookup(target.name)
         if record_sets is Missing.OUTSIDE:
             if not cname_records and target.name == name:

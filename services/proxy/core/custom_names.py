@@ -41,9 +41,8 @@ class CustomNames:
                     break
         target = name if text == original else _wire_name(text)
         addresses = [packed(address) for block in blocks for address in block.hosts.get(text, ())]
-        # `forwarded_as` is the name that selects the upstream servers. In a zone with its own
-        # servers it is the original name, so that they are asked even after a rewrite to another
-        # zone.
+        # A zone with its own servers forwards by the original name, so that they are asked even
+        # after a rewrite to another zone.
         has_own_servers = zone != ROOT and any(block.forwards for block in blocks)
         forwarded_as = name if has_own_servers else target
         return Target(target, forwarded_as, address_records(addresses))

@@ -33,7 +33,6 @@ def of_nodes(nodes: Iterable[NodeInfo], machine: Collection[str], pods: IPv4Netw
     def preference(address: IPv4Address) -> tuple[bool, bool, IPv4Address]:
         return address not in pods, not address.is_loopback, address
 
-    # A node's external IP is the IP of its machine; it is empty in a single-machine cluster.
     local_nodes = (node for node in nodes if node.external_ip in ("", *machine))
     addresses = [IPv4Address(node.address) for node in local_nodes]
     return str(min(addresses, key=preference, default=""))

@@ -216,7 +216,6 @@ def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
-    # For example, {"+": True, "wg0": False}: every interface ("+") is denied, except wg0.
     denied_by_interface = kill_switch.denied_interfaces(listing) if openings else {}
     if not denied_by_interface:
         return []

@@ -261,7 +261,6 @@ class ServiceRoutes:
             return
         client_rules = None
         if isinstance(clients, Clients):
-            # The rules are None if all clients get the same backends.
             backends, client_rules = clients.split()
         else:
             backends = clients

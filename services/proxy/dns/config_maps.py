@@ -108,7 +108,6 @@ class DnsConfig:
                 data, self._cluster_domain, self._own_server
             )
         blocks = [block for map_blocks in self._coredns_blocks.values() for block in map_blocks]
-        # The zone gets a function that looks up the custom names that the blocks define.
         self._zone.update_rules(CustomNames(blocks).target_of if blocks else None)
         self._forwarder.forwarding = {
             domain: servers
@@ -124,7 +123,7 @@ class DnsConfig:
                 if self._changed.is_set():
                     return  # `run` starts over with the new settings
                 if await self._forwarder.detects_loop(domain, (address, port)):
-                    # `domain` is in DNS wire format. The root domain has no labels.
+                    # The root domain has no labels.
                     names = ".".join(wire.labels_of(domain)) or "external names"
                     text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
                     self._warn(config_map, "DNSForwardingLoop", text)

@@ -217,7 +217,6 @@ class DnsServer:
     def receive(self, message: bytes, send: Send, *, by_tcp: bool) -> None:
         """Handle a query and respond through `send`, possibly asynchronously."""
         self._rotation += 1
-        # The verdict is a finished response, a parsed query to forward, or None to drop it.
         verdict = decide(self._zone, message, by_tcp=by_tcp, rotation=self._rotation)
         if isinstance(verdict, bytes):
             send(verdict)

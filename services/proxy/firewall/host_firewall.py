@@ -131,7 +131,6 @@ class HostFirewall:
 
     def _kill_switch_restriction(self, variant: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
-        # For example, {"+": True, "wg0": False}: all interfaces are denied, except wg0.
         denied_by_interface = kill_switch.denied_interfaces(listing)
         denies_by_default = kill_switch.ANY_INTERFACE in denied_by_interface
         has_open_interface = not all(denied_by_interface.values())

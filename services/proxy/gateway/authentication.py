@@ -61,8 +61,7 @@ class Authentication:
                 elif isinstance(step, ExternalAuth):
                     backend_headers = await self._ask_auth_server(step)
                 elif not access.is_listed(step, self._routed.origin.client_ip):
-                    # `is_listed` raises Denied for an excluded address. False means that there is
-                    # no allow list, so this step neither passes nor fails.
+                    # Without an allow list, this step neither passes nor fails.
                     continue
             except Denied as error:
                 if not spec.satisfies_any:

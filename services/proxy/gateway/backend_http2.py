@@ -85,7 +85,7 @@ class Http2Backend(ClientConnection):
         """Send a request's headers. Raises NGH2Error."""
         stream_id = self.engine.send_request(headers, end_stream=is_end)
         stream = self._streams[stream_id] = ClientStream(self, stream_id, handler)
-        stream.sent(end=is_end)  # schedules the write to the socket
+        stream.sent(end=is_end)
         return stream
 
     def _on_state_change(self, _: ClientConnection) -> None:

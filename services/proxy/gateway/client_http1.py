@@ -52,7 +52,7 @@ class Http1Client(BatchingProtocol):
         super().__init__()
         self.exchange: RequestSink | None = None
         self._gateway = gateway
-        self._site = site  # the listening address that accepted this connection
+        self._site = site
         self._origin = origin
         self._reader = RequestReader(NOT_FORWARDED)
 

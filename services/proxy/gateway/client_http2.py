@@ -151,7 +151,7 @@ class Http2Stream:
             stream.engine.send_informational_response(stream.stream_id, block)
         except NGH2Error as error:
             stream.lost(error)
-        stream.sent(end=False)  # schedules the write to the socket
+        stream.sent(end=False)
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
         """Send the head of the response and the beginning of its body."""

@@ -54,7 +54,7 @@ def dispatch(
         rule, path, query = route or router.route(request, origin.server_name)
         owner = rule.owner
         port = router.port.number
-        if rule.status:  # the rule answers every request with this HTTP status
+        if rule.status:
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
         if rule.policy is not None:
             from .policies import HeldRequest
@@ -73,7 +73,7 @@ def dispatch(
             gateway.metrics.observe(owner, response.status, monotonic() - started_s)
             respond_directly(client, response)
             return
-        if 0 < rule.body_bytes_max < (request.length or len(body)):  # 0 means no limit
+        if 0 < rule.body_bytes_max < (request.length or len(body)):
             raise HttpError(413, "the request body is too large")
         backend_target = filters.pick_target(rule.targets, gateway.rng)
         if backend_target is None or backend_target.service is None:

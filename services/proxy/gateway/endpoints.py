@@ -223,7 +223,7 @@ class Endpoints:
         port.route = route
         port.balancer.swap(route)
         for backend in removed:
-            self.outliers.record_success(backend)  # clears its failure record
+            self.outliers.record_success(backend)
             for protocol in POOLS:
                 if (pool := port.pools.pop((backend, protocol), None)) is not None:
                     pool.close()

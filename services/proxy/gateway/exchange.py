@@ -159,7 +159,6 @@ class Exchange:
             return
         if self._body_bytes > REPLAY_BYTES_MAX:
             self.pause_request()  # so that the buffer stops growing until there is a connection
-        # The pool calls back `connected` or `not_connected`.
         pool.connect(self, self._rule.connect_timeout_s)
 
     def connected(self, upstream: Upstream) -> None:
@@ -234,7 +233,7 @@ class Exchange:
         """Forward a chunk of the body."""
         self._last_progress_s = monotonic()
         self._body_bytes += len(data)
-        if 0 < self._rule.body_bytes_max < self._body_bytes:  # a maximum of 0 means no limit
+        if 0 < self._rule.body_bytes_max < self._body_bytes:
             self.fail(HttpError(413, "the request body is too large"))
             return
         for mirror in self.mirrors:
@@ -338,7 +337,7 @@ class Exchange:
             idle_s=self._rule.read_timeout_s,
             stall_s=gateway.limits.stall_s,
         )
-        client_transport, client_rest = self._client.switch(response)  # sends the 101 response
+        client_transport, client_rest = self._client.switch(response)
         tunnel.client.adopt(client_transport, client_rest)
         tunnel.backend.adopt(transport, rest)
 

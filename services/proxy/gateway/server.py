@@ -80,7 +80,7 @@ class GatewayServer:
         self._dialer = Dialer(network, limits, self._spawn, self._connections_max)
         endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
         self._gateway = Gateway(endpoints, limits, rng)
-        # The dialer opens backend connections. It must not connect back to this server.
+        # The dialer must not connect back to this server.
         self._dialer.own_addresses = self._gateway.sites
         self._loop = asyncio.get_running_loop()
         self._network = network
@@ -186,8 +186,6 @@ class GatewayServer:
         previous_error = site.error
         site.error = None
         try:
-            # An address may need several sockets (places): for example, one in the pods' network
-            # namespace and one on the host.
             places = self._network.places(Front(*address))
             if site.router.port.is_for_pods:
                 places = places[:1]  # the one that pods connect to

@@ -11,11 +11,7 @@ from .state import Gateway
 
 
 class Subrequest:
-    """Takes the place of the client's connection for such a request, and discards the response.
-
-    An `Exchange` forwards one request to a backend, and passes the response to its client through
-    the methods below.
-    """
+    """Takes the place of the client's connection for such a request, and discards the response."""
 
     def __init__(self) -> None:
         self.exchange: RequestSink | None = None

@@ -69,7 +69,6 @@ async def peek_server_name(sock: socket.socket) -> str:
                 data = sock.recv(client_hello.HELLO_BYTES_MAX, socket.MSG_PEEK)
             except BlockingIOError:
                 continue
-            # For an incomplete ClientHello, the result is the number of bytes that are needed.
             name_or_size = client_hello.server_name(data)
             if isinstance(name_or_size, str):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)

@@ -99,7 +99,6 @@ class ServiceNetworks:
             network for network, owner in kernel.local_networks() if owner != self._cluster_tag
         ]
         others += [route.network for route in kernel.specific_routes()]
-        # `SPECIAL` holds the loopback, link-local, multicast and other reserved ranges.
         in_use = (*SPECIAL, self._networks.pods, *self._public_networks, *others)
         return [network for network in in_use if network != self._networks.services]
 

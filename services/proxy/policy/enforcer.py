@@ -120,7 +120,6 @@ class Enforcer:
         self._namespaces = _Watched(
             informers.of(Namespace), lambda obj: obj.metadata.labels, on_change
         )
-        # `member` reduces a pod to what policies need; it is None without an IP of its own.
         self._pods = _Watched(informers.of(Pod), member, on_change)
         self._nodes = _Watched(
             informers.of(Node, label_selector=NOT_SIMULATED),
@@ -158,7 +157,7 @@ class Enforcer:
                     await asyncio.sleep(RETRY_S)
                     self._changed.set()
                 self._is_busy = False
-                self._client.progress.moved()  # wakes those who wait for `left` to be empty
+                self._client.progress.moved()
 
     def _restore(self) -> None:
         """Load the saved state.
@@ -227,7 +226,6 @@ class Enforcer:
             gateways=self._gateway_services.take_stale(),
         )
         pause_at = time.monotonic() + TIME_SLICE_S
-        # Each step of this iterator applies one object to the state.
         for key, error in state.steps(update):
             if error:
                 self._report_too_large(key, error)
@@ -263,7 +261,6 @@ class Enforcer:
 
     async def _write_table(self) -> bool:
         """Update the kernel's table; return False if a retry is needed."""
-        # The compiler turns the state into the table's content. Pass it the changed routes first.
         self._state.compile_fronts()
         compiler = self._state.compiler
         try:

@@ -68,8 +68,6 @@ class Policies:
 
         self._create_enforcer: Callable[[], Enforcer] = create
         self._policies = informers.of(NetworkPolicy)
-        # `client.progress` reports the proxy's unfinished work. It reads this object's `name`, and
-        # calls `left` to learn what is left to do.
         client.progress.add(self)
         if (saved_path is not None and saved_path.exists()) or _has_table(nftables, config):
             self._enforcer = create()
@@ -86,7 +84,7 @@ class Policies:
         if self._policies is None:
             return
         if self._enforcer is None:
-            await first_object(self._policies)  # waits until a NetworkPolicy exists
+            await first_object(self._policies)
             self._enforcer = self._create_enforcer()
         await self._enforcer.run(routes_synced)
 

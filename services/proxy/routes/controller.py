@@ -35,12 +35,7 @@ class Source(Protocol):
 
 
 class Controller:
-    """The sync loop, and the helpers that Ingresses and Gateways share.
-
-    `Lookups` finds the objects that routes refer to, and wakes the loop when one changes.
-    `Publisher` provides the Services and ports on which routes are served. `Writer` sends the API
-    writes.
-    """
+    """The sync loop, and the helpers that Ingresses and Gateways share."""
 
     name = "routes"
 
@@ -87,5 +82,5 @@ class Controller:
                 source.sync()
             if not self._lookups.is_loading and all(source.is_synced for source in self._sources):
                 self.loaded.set()
-            self._proxy.client.progress.moved()  # wakes whoever waits for the proxy to be idle
+            self._proxy.client.progress.moved()
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))

@@ -99,7 +99,6 @@ class Publisher:
         """For each port of the machine's address, the claims to it, by the owner's name."""
         selector = f"{well_known.PROXY_NAME}={ingress_ports.CONTROLLER_NAME}"
         self._endpoints = proxy.informers.of(Endpoints, label_selector=selector)
-        # When an Endpoints object changes, republish the owner that depends on it.
         lookups.follow(self._endpoints, lookups.mark_dependents)
         self.server = GatewayServer(
             network=proxy.engine.network,

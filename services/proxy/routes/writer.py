@@ -31,7 +31,6 @@ class Writer:
             retry_max_s=RETRY_MAX_S, moved=client.progress.moved
         )
         self._writes: dict[Key, Write] = {}
-        # `progress` tracks the unfinished work of this process. It uses `name` and `left`.
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:

@@ -183,7 +183,7 @@ class Follower:
         self._serve(update)
         self._sync_metrics.end()
         self.synced.set()
-        self._progress.moved()  # wakes the tasks that wait for pending work to finish
+        self._progress.moved()
         if self._data_dir is not None:
             self._unsaved_entries.update((entry.key, entry) for entry in update.entries)
             self._save_needed.set()

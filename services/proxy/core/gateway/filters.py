@@ -51,8 +51,8 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
             lambda reference: padded[int(reference[1]) - 1] or "", new_path
         )
         paths.check_length(new_path)
-        # A group may begin or end within a segment, and so create a `..` segment. The following
-        # call is only a check: it raises HttpError for such a segment.
+        # A group may begin or end within a segment, and so create a `..` segment, which this
+        # rejects.
         paths.lenient_reading(new_path.partition("?")[0])
     if "?" in new_path and query:
         query = "&" + query[1:]

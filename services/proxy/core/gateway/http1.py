@@ -31,7 +31,7 @@ def read_request(reader: RequestReader) -> Request | None:
     request = Request(reader.method, reader.target, authority, reader.end_to_end(), reader.length)
     has_more_than_host = len(consumed) > 1
     if has_more_than_host and not reader.is_http_10:
-        read_options(request, consumed)  # applies the headers Expect and TE
+        read_options(request, consumed)
         # Pass on upgrades such as WebSocket, but none to HTTP or TLS, which would bypass routing.
         protocol = reader.upgrade
         if protocol and not any(

@@ -37,7 +37,7 @@ def parse_request(block: Block) -> Request:
         headers,
         None if length is None else _parse_length(length),
     )
-    read_options(request, consumed)  # applies the Expect and TE headers to the request
+    read_options(request, consumed)
     return request
 
 

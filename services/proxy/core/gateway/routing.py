@@ -204,7 +204,7 @@ class Router:
             request.authority, target = _split_absolute(request)
         path, mark, query = target.decode("latin-1").partition("?")
         paths.check_length(path)
-        is_plain = paths.is_plain(path)  # whether all servers read the path in the same way
+        is_plain = paths.is_plain(path)
         if query or not is_plain:
             _check_characters(target)
         host, _ = parse_authority(request.authority)

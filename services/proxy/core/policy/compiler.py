@@ -266,7 +266,7 @@ class Compiler:
         """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
         old = self._memberships.pop((direction, address), None)
         pod = self.pod(address)
-        if pod is not None and pod.uid:  # a built-in server has no UID, and joins no group
+        if pod is not None and pod.uid:  # a built-in server joins no group
             new = self._join_all(direction, pod)
             self._memberships[direction, address] = new
             add_count(self._list_lengths, new.list_length, ADD)

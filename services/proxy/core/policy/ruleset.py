@@ -96,13 +96,10 @@ _SETS: Final[Mapping[str, _SetType]] = {
     NODES: _SetType(key=(ADDRESS_TYPE,)),
     # The pods whose policies are enforced: IP and checksum of the UID. No rule uses this set.
     PODS: _SetType(key=(ADDRESS_TYPE, _MARK_TYPE)),
-    # Each pod's IP twice, to recognise a connection from a pod to itself.
     SELF: _SetType(key=(ADDRESS_TYPE, ADDRESS_TYPE)),
-    # The frontends that have a list of backends, and those with too many backends for a list.
     FRONTS: _SetType(key=_FRONT_TYPES),
     LARGE_FRONTS: _SetType(key=_FRONT_TYPES),
     NAMED_PORTS: _SetType(key=(ADDRESS_TYPE, _CURSOR_TYPE, PROTOCOL_TYPE, PORT_TYPE)),
-    # The lists of backends: (frontend, backend's address and port) -> the next backend.
     NEXT_ADDRESS: _SetType(key=(*_FRONT_TYPES, ADDRESS_TYPE, _MARK_TYPE), value=ADDRESS_TYPE),
     NEXT_PORT: _SetType(key=(*_FRONT_TYPES, ADDRESS_TYPE, _MARK_TYPE), value=_MARK_TYPE),
     EGRESS: _SetType(key=(ADDRESS_TYPE, _CURSOR_TYPE), value=_CURSOR_TYPE),

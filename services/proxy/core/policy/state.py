@@ -173,8 +173,7 @@ class State:
                 quota.put(key, None if spec is None else parse_policy(key, spec))
                 yield key, ""
         for namespace in sorted({namespace for namespace, _ in changed}):
-            # A change may push other policies over the quota or back under it; `decide` returns
-            # them.
+            # A change may push other policies over the quota, or back under it.
             changed |= self._quotas[namespace].decide()
             if not self._quotas[namespace].sizes:  # the namespace has no policies left
                 del self._quotas[namespace]
@@ -273,7 +272,7 @@ class State:
         self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
     ) -> bool:
         """Return whether the client's egress and the backend's ingress policies both allow it."""
-        selecting = self.compiler.selecting  # returns the policies that select an endpoint
+        selecting = self.compiler.selecting
         # The gateway cannot apply the client's egress policies, so a client with any is refused.
         if backend.address == GATEWAY.address:
             return not any(EGRESS in policy.rules for policy in selecting(client))
@@ -297,7 +296,6 @@ class State:
     def _assign_address(self, address: str) -> None:
         """Tell the compiler which pod has an address. Several pods may report the same one."""
         candidates = [self.pods[key] for key in self._pods_by_address.get(address, ())]
-        # The highest precedence goes to a pod that is not being deleted, and then to the newest.
         pod = max(
             candidates, key=lambda candidate: (candidate.precedence, candidate.uid), default=None
         )

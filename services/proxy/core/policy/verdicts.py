@@ -40,7 +40,6 @@ class Verdict(NamedTuple):
 
 def selects(policy: Policy, pod: Endpoint) -> bool:
     """Return whether a policy applies to an endpoint."""
-    # An endpoint without a UID is no real pod, such as a built-in server, and is never isolated.
     return bool(pod.uid) and policy.pods.matches(pod.labels or {})
 
 
@@ -92,7 +91,7 @@ def _allows_port(rule: Rule, connection: Connection) -> bool:
 def _allows_peer(rule: Rule, peer: Endpoint) -> bool:
     if rule.is_any_peer:
         return True
-    # An endpoint outside any pod has None as its labels, so only an ipBlock can match it.
+    # Only an ipBlock can match an endpoint outside any pod.
     if peer.labels is not None and any(
         selector.matches(peer.labels) for selector in rule.selectors
     ):

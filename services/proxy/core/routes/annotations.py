@@ -64,8 +64,6 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
     `owner` names the Ingress in its rules, such as `Ingress default/shop`. `destinations` and
     `secrets` resolve the hosts and Secrets that the authentication annotations name.
     """
-    # `read(name, parser, default)` returns the parsed value of the annotation
-    # `nginx.ingress.kubernetes.io/NAME`, or the default if it is absent.
     read = Reader(meta.annotations)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):

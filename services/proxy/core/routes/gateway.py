@@ -101,7 +101,7 @@ def compile_gateway(
 ) -> Compiled:
     """Compile a Gateway with the routes that name it as a parent."""
     try:
-        with errors_as_invalid():  # even an unexpected exception only fails this one Gateway
+        with errors_as_invalid():
             return _compile_or_raise(gateway, gateway_class, routes, cluster)
     except Invalid as error:
         return Compiled(
@@ -130,7 +130,6 @@ def _compile_or_raise(
     for route in sorted(routes, key=lambda route: route.age):
         for parent in route.parents:
             if parent.gateway == (meta.namespace, meta.name):
-                # `attach` adds the route to the `routes` of each listener that accepts it.
                 problem = attach(route, parent.ref, gateway, listeners, cluster)
                 parent_status = _parent_status(route, parent.tree, problem)
                 parents.setdefault(route.key, []).append(parent_status)
@@ -170,7 +169,7 @@ def _unsupported_feature(spec: GatewaySpec) -> Problem | None:
         return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
     if any(address.value or address.type != "IPAddress" for address in spec.addresses):
         return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
-    if spec.allowed_listeners.namespaces.source != "None":  # `source` is the API's field `from`
+    if spec.allowed_listeners.namespaces.source != "None":
         return Problem("Invalid", "allowedListeners (ListenerSet) is not supported")
     return None
 

@@ -109,13 +109,12 @@ def compile_ingress(
     `secrets` looks up the data of a Secret for basic auth. The default reads none, which closes an
     Ingress that needs one.
     """
-    destinations = Destinations(cluster, domain)  # resolves the names of Services and hosts
+    destinations = Destinations(cluster, domain)
     problems = [
         Problem("UnsupportedAnnotation", text)
         for text in ingress_annotations.warnings(ingress.metadata.annotations)
     ]
     try:
-        # Any unexpected exception becomes Invalid, so that one Ingress cannot stop the proxy.
         with errors_as_invalid():
             settings = _parse_settings(ingress, destinations, secrets, problems)
             compiled = RuleBuilder(ingress, settings, destinations, problems).build()
@@ -150,14 +149,13 @@ def _parse_settings(
     owner = format_rule_owner(meta.namespace, meta.name)
     try:
         settings = annotations.parse(owner, meta, destinations, secrets)
-    except Unread:  # a Secret that it needs has not been read yet
+    except Unread:
         settings = _closed_settings(ingress)
     except Invalid as error:
         effect = "the canary gets no requests" if is_canary(ingress) else "all requests get 503"
         problems.append(Problem(error.problem.reason, f"{error}; {effect}"))
         settings = _closed_settings(ingress)
-    # If an unsupported annotation restricts access, refuse every request. The `template` has the
-    # fields that all rules of the Ingress share.
+    # If an unsupported annotation restricts access, refuse every request.
     if ingress_annotations.restricting(meta.annotations):
         return replace(settings, template=Rule(owner=owner, status=403, is_protected=True))
     return settings
@@ -203,7 +201,6 @@ def merge(
     The problems are keyed by namespace and name. With the `cache` of the last call, only the hosts
     that have changed are combined again.
     """
-    # An `age` consists of the creation time, the namespace and the name.
     oldest_first = sorted(ingresses, key=lambda ingress: ingress.age)
     problems_by_owner: dict[str, dict[Problem, None]] = {}  # the values are ordered sets
 

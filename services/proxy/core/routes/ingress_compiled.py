@@ -43,7 +43,7 @@ class Compiled:
 
     @property
     def age(self) -> Age:
-        return self.nginx_view.age  # a sort key: creation time, namespace and name
+        return self.nginx_view.age
 
 
 def to_https(rule: Rule) -> Rule:

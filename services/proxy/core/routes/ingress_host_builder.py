@@ -167,7 +167,7 @@ class Host:
                 hostname=self.name,
                 rules=tuple(http for http, _ in rules),
                 locations=tuple(http for http, _ in locations),
-                is_one_label=True,  # a `*` in the name matches exactly one DNS label
+                is_one_label=True,
             ),
             over_https=VirtualHost(
                 hostname=self.name,

@@ -179,7 +179,7 @@ class RuleBuilder:
         rule = replace(self._forwarding_rule(spec.default_backend, "/"), is_default=True)
         rank = Rank(Tier.DEFAULT_BESIDE_RULES if spec.rules else Tier.DEFAULT_WITHOUT_RULES)
         if spec.default_backend is None:
-            rule = replace(rule, invalid_status=404)  # the status for a target without a Service
+            rule = replace(rule, invalid_status=404)
         else:
             for host in dict.fromkeys((*self._hosts, DEFAULT_HOST)):
                 self._entries.append(self._build_entry(host, rank, rule))

@@ -187,7 +187,7 @@ def _check_allowed_routes(
     _, namespace, _ = route.key
     if route.kind not in listener.kinds:
         return False
-    if allowed.source != "Selector":  # `source` is the API's field `from`
+    if allowed.source != "Selector":
         is_same_namespace = namespace == gateway.metadata.namespace
         return allowed.source == "All" or (allowed.source == "Same" and is_same_namespace)
     try:
@@ -220,8 +220,7 @@ def model_of(listener: ListenerState) -> Listener:
                 ranked_rules_by_host.setdefault(hostname, []).extend(route.rules)
     hosts = []
     for hostname, rules in ranked_rules_by_host.items():
-        # A rank is the precedence of a rule's match, and the lowest is tried first. Among equal
-        # ranks, the oldest route and its first rule stay in front.
+        # Among equal ranks, the oldest route and its first rule stay in front.
         rules.sort(key=lambda rank_and_rule: rank_and_rule[0])
         hosts.append(VirtualHost(hostname=hostname, rules=tuple(rule for _, rule in rules)))
     if listener.spec.protocol == "TLS" and not tls_targets:

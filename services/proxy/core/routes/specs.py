@@ -28,7 +28,7 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
     for grant in cluster.grants(namespace):
         with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
             spec = convert_spec(grant.spec, GrantSpec)
-            allows_source = any(  # `sources` is the grant's field `from`
+            allows_source = any(
                 (entry.group, entry.kind, entry.namespace) == referrer for entry in spec.sources
             )
             # The group "" is the core group. An entry without a name allows every name.

@@ -28,8 +28,6 @@ class Reader:
         """Return an annotation's converted value, or `default` if it is not set. Raises Invalid."""
         text = self._annotations.get(prefix + name)
         try:
-            # `checked` strips the text, and raises ValueError if it has the wrong form for this
-            # key.
             return default if text is None else convert(checked(prefix + name, text))
         except (Invalid, ValueError) as error:
             raise invalid(name, str(error), prefix) from error
