@@ -28,7 +28,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.contracts.node_faults import Kind
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.host_restrictions import Restriction
-from pybernetes.operations import faults, node_faults
+from pybernetes.operations.faults import node_faults, service_faults
 from pybernetes.operations.machines import store_members
 
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
@@ -230,7 +230,7 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
     leader = await store_leader(spec)
     report(f"The leader, {leader}, gets SIGKILL.")
     async with asyncio.TaskGroup() as tasks:
-        killed = tasks.create_task(asyncio.to_thread(faults.kill, spec, leader))
+        killed = tasks.create_task(asyncio.to_thread(service_faults.kill, spec, leader))
         await write()
     await write()
     new_leader = await store_leader(spec)

@@ -35,7 +35,8 @@ def archive_location(spec: ClusterSpec, destination: str) -> tuple[str, str]:
 
 
 def _backup(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.backup import destinations, history, progress, saving, settings
+    from pybernetes.cluster import backup_history
+    from pybernetes.operations.backup import destinations, progress, saving, settings
 
     spec = require_control_plane(existing_cluster(arguments))
     progress.refuse_half_restored(spec.data_dir)
@@ -59,5 +60,5 @@ def _backup(arguments: argparse.Namespace) -> int:
     print("It has every Secret and the cluster's private keys: keep it private.")
     if state is not None and spec.machine:
         print("This store member is stopped: the backup lacks what others have written since.")
-    history.update(spec, time=saved.manifest.time, destination=target.url(name))
+    backup_history.update(spec, time=saved.manifest.time, destination=target.url(name))
     return 0

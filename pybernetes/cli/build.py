@@ -20,7 +20,7 @@ from .arguments import Commands, data_dir, selected_or_none
 
 if TYPE_CHECKING:
     from pybernetes.engine.builder.workspace import Request
-    from pybernetes.operations.build import BuildJob
+    from pybernetes.operations.images.build import BuildJob
 
 FILE_BYTES_MAX = 1 << 20
 """The size limit of a Dockerfile, a .dockerignore and a secret."""
@@ -63,7 +63,7 @@ def add_command(commands: Commands) -> None:
 
 
 def _build(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.build import build_for_cluster, build_for_user
+    from pybernetes.operations.images.build import build_for_cluster, build_for_user
 
     spec = selected_or_none(arguments)  # the selected or default cluster, if there is one
     archive = archive_path(arguments)
@@ -84,7 +84,7 @@ def build_into_archive(
     arguments: argparse.Namespace, spec: ClusterSpec | None, archive: Path
 ) -> None:
     """Run a build whose --output is `archive`. Raises ClusterError."""
-    from pybernetes.operations.build import build_archive
+    from pybernetes.operations.images.build import build_archive
 
     run_build(arguments, lambda job: build_archive(job, spec, archive), archive=archive)
 
@@ -101,7 +101,7 @@ def run_build(
     """
     from pybernetes.engine.builder.core.errors import BuildError
     from pybernetes.engine.builder.platforms import check_target_platforms
-    from pybernetes.operations.build import BuildJob
+    from pybernetes.operations.images.build import BuildJob
 
     started_s = time.monotonic()
     if sys.getfilesystemencoding() != "utf-8":  # names and commands would change their meaning

@@ -8,7 +8,7 @@ from typing import Any
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.settings import SETTINGS
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations import logs
+from pybernetes.operations.inspection import logs
 
 from .arguments import Commands, data_dir, follow_kubeconfig
 

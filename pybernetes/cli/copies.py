@@ -19,7 +19,7 @@ from pybernetes.cluster import forks, programs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations import activity
 from pybernetes.operations.backup import locations
-from pybernetes.operations.up import bring_up
+from pybernetes.operations.start.up import bring_up
 
 SETTLE_TIMEOUT_S = 5.0
 """How long to wait for Services to route to the Ready pods. A busy cluster may never settle."""

@@ -13,9 +13,9 @@ from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
-from pybernetes.operations.down import may_have_cluster, stop, stop_without_spec
 from pybernetes.operations.machines import local
-from pybernetes.operations.purge import is_deleted, purge
+from pybernetes.operations.stop.down import may_have_cluster, stop, stop_without_spec
+from pybernetes.operations.stop.purge import is_deleted, purge
 from pybernetes.operations.systemd import service as systemd
 from pybernetes.services.nodeagent.host import private_dirs
 

@@ -22,7 +22,7 @@ from .arguments import (
 
 if TYPE_CHECKING:
     from pybernetes.engine.images.store import ImageEntry, Store
-    from pybernetes.operations.stored_images import Stores
+    from pybernetes.operations.images.stored_images import Stores
 
 
 def add_command(commands: Commands) -> None:
@@ -50,7 +50,7 @@ def add_command(commands: Commands) -> None:
 
 
 def _list(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.stored_images import space_of
+    from pybernetes.operations.images.stored_images import space_of
 
     stores = _open_stores(arguments)
     # Scripts read the tables, so the rest goes to stderr.
@@ -77,7 +77,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 def print_user_images(store: "Store", *, with_header: bool) -> None:
     """List the images that were built without a cluster."""
-    from pybernetes.operations.stored_images import space_of
+    from pybernetes.operations.images.stored_images import space_of
 
     size = _format_size(space_of(store).own_bytes)
     title = f"Built without a cluster ({size}); `pybernetes load NAME` gives one to the nodes:"
@@ -87,13 +87,13 @@ def print_user_images(store: "Store", *, with_header: bool) -> None:
 
 def _open_stores(arguments: argparse.Namespace) -> "Stores":
     """Return the cluster's images, and also the user's unless a flag selects a cluster."""
-    from pybernetes.operations.stored_images import open_stores
+    from pybernetes.operations.images.stored_images import open_stores
 
     return open_stores(selected_or_none(arguments), with_user=not has_selection(arguments))
 
 
 def _print_table(entries: Iterable["ImageEntry"], *, with_header: bool = True) -> None:
-    from pybernetes.operations.stored_images import short_id
+    from pybernetes.operations.images.stored_images import short_id
 
     rows = []
     for entry in entries:
@@ -109,7 +109,7 @@ def _print_table(entries: Iterable["ImageEntry"], *, with_header: bool = True) -
 
 
 def _remove(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.stored_images import remove_images
+    from pybernetes.operations.images.stored_images import remove_images
 
     for line in remove_images(_open_stores(arguments), arguments.images):
         print(line)
@@ -117,7 +117,7 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.stored_images import prune_images
+    from pybernetes.operations.images.stored_images import prune_images
 
     spec = existing_cluster(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
@@ -129,7 +129,7 @@ def _prune(arguments: argparse.Namespace) -> int:
 
 def prune_user_images(arguments: argparse.Namespace) -> None:
     """Remove the images that were built without a cluster, unless a flag selects one."""
-    from pybernetes.operations.stored_images import remove_user_images
+    from pybernetes.operations.images.stored_images import remove_user_images
 
     if not has_selection(arguments):
         for name in remove_user_images():

@@ -27,7 +27,7 @@ from pybernetes.operations.backup.destinations import Directory
 from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed, name_of
 from pybernetes.operations.in_docker.container import of as container_of
-from pybernetes.operations.purge import purge
+from pybernetes.operations.stop.purge import purge
 
 from . import backup, build, docker_flags, images, in_docker_up, logs
 from .arguments import (
@@ -177,7 +177,7 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
     if output_file := build.archive_path(arguments):
         build.build_into_archive(arguments, selected_or_none(arguments), output_file)
         return 0
-    from pybernetes.operations.build import build_archive_for_load, temporary_build_directory
+    from pybernetes.operations.images.build import build_archive_for_load, temporary_build_directory
 
     spec = existing_cluster(arguments)
     with temporary_build_directory() as directory:
@@ -195,7 +195,7 @@ def _images(container: Container, arguments: argparse.Namespace, inner_argv: lis
     if not IS_LINUX:
         return
     # The host has the build cache and the user's own images.
-    from pybernetes.operations.stored_images import open_stores, prune_images
+    from pybernetes.operations.images.stored_images import open_stores, prune_images
 
     if arguments.subcommand == "prune":
         images.prune_user_images(arguments)
@@ -236,7 +236,7 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
     """
     path = data_dirs.resolve(source)
     if IS_LINUX:  # `pybernetes build` works only on Linux, so other hosts have no such images
-        from pybernetes.operations import local_images
+        from pybernetes.operations.images import local_images
 
         is_archive = local_images.is_archive(path)
         if not is_archive and (local_image := local_images.choose(source, None, print_note)):

@@ -33,10 +33,10 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.cluster.validation import validate
 from pybernetes.contracts import ingress_ports
-from pybernetes.operations import external_etcd
 from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import engine, image, ports, tunnel
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
+from pybernetes.operations.store import external_etcd
 
 from .up import IS_UP, announce
 

@@ -14,8 +14,8 @@ from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.settings import CONTEXT
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.machines import local
+from pybernetes.operations.start.up import bring_up, require_spare_member
 from pybernetes.operations.systemd import service, unit
-from pybernetes.operations.up import bring_up, require_spare_member
 
 from .arguments import Commands, add_timeout, data_dir, existing_cluster
 

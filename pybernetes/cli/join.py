@@ -15,11 +15,11 @@ from pybernetes.cluster import directory_lock, forks, hints, networks, ports, pr
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
-from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local, token_text
-from pybernetes.operations.purge import clear_deleted_cluster, purge
+from pybernetes.operations.start.up import bring_up
+from pybernetes.operations.stop.down import stop
+from pybernetes.operations.stop.purge import clear_deleted_cluster, purge
 from pybernetes.operations.systemd import service as systemd
-from pybernetes.operations.up import bring_up
 
 from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
 from .setting_flags import add_setting

@@ -23,10 +23,11 @@ from pybernetes.formats import yaml_values
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery import durations, releases
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import activity, status
+from pybernetes.operations import activity
 from pybernetes.operations.doctor import pasting, startup
+from pybernetes.operations.inspection import status
 from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
-from pybernetes.operations.purge import clear_deleted_cluster, stop_and_purge
+from pybernetes.operations.stop.purge import clear_deleted_cluster, stop_and_purge
 
 KIND_PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
@@ -391,7 +392,7 @@ def _export_kubeconfig(arguments: Arguments) -> None:
 
 
 def _load_images(arguments: Arguments) -> None:
-    from pybernetes.operations.images import load_image
+    from pybernetes.operations.images.loading import load_image
 
     from .load import print_note, warn_of_image_store
 
@@ -408,7 +409,7 @@ def _load_images_with_sudo(arguments: Arguments) -> int:
     Root has an image store of its own, so it gets the user's built images as archives.
     """
     from pybernetes.engine.images.built import BuiltImage
-    from pybernetes.operations import local_images
+    from pybernetes.operations.images import local_images
 
     from .load import print_note
 
@@ -430,7 +431,7 @@ def _load_images_with_sudo(arguments: Arguments) -> int:
 
 
 def _load_archives(arguments: Arguments) -> None:
-    from pybernetes.operations.images import load_image
+    from pybernetes.operations.images.loading import load_image
 
     from .load import print_note, warn_of_image_store
 

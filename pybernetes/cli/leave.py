@@ -5,8 +5,8 @@ import argparse
 from pybernetes.cluster import hints
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import local_volumes
-from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
+from pybernetes.operations.stop.down import stop
 
 from .arguments import Commands, existing_cluster, run_async
 

@@ -25,7 +25,7 @@ def add_command(commands: Commands) -> None:
 
 
 def _load(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.images import load_image
+    from pybernetes.operations.images.loading import load_image
 
     spec = existing_cluster(arguments)
     warn_of_image_store(spec)

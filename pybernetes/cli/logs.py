@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations import logs
+from pybernetes.operations.inspection import logs
 
 from .arguments import Commands, existing_cluster
 

@@ -49,7 +49,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _stop(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations import node_faults
+    from pybernetes.operations.faults import node_faults
 
     spec = running_cluster(arguments)
     node_faults.stop(spec, arguments.nodes, arguments.selector or "")
@@ -58,7 +58,7 @@ def _stop(arguments: argparse.Namespace) -> int:
 
 
 def _pause(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations import node_faults
+    from pybernetes.operations.faults import node_faults
 
     spec = running_cluster(arguments)
     node_faults.pause(spec, arguments.nodes, arguments.selector or "")
@@ -67,7 +67,7 @@ def _pause(arguments: argparse.Namespace) -> int:
 
 
 def _isolate(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations import node_faults
+    from pybernetes.operations.faults import node_faults
 
     spec = running_cluster(arguments)
     peers = [peer for value in arguments.peers for peer in value.split(",")]
@@ -77,7 +77,7 @@ def _isolate(arguments: argparse.Namespace) -> int:
 
 
 def _heal(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations import node_faults
+    from pybernetes.operations.faults import node_faults
 
     spec = running_cluster(arguments)
     if healed := node_faults.heal(spec, arguments.nodes, arguments.selector or ""):

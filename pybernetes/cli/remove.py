@@ -12,8 +12,8 @@ def add_command(commands: Commands) -> None:
 
 
 def _remove(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations import stranded_volumes
     from pybernetes.operations.machines import leave
+    from pybernetes.operations.nodes import stranded_volumes
 
     spec = require_multi_machine(running_control_plane(arguments))
     stranded = run_async(leave.remove(spec, arguments.machine, force=arguments.force))

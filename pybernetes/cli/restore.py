@@ -7,8 +7,9 @@ from typing import NoReturn
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import activity, external_etcd
-from pybernetes.operations.purge import clear_deleted_cluster
+from pybernetes.operations import activity
+from pybernetes.operations.stop.purge import clear_deleted_cluster
+from pybernetes.operations.store import external_etcd
 
 from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
 from .backup import NO_VOLUMES

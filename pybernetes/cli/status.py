@@ -6,11 +6,10 @@ from dataclasses import asdict
 
 import orjson
 
-from pybernetes.cluster import control, hints, plan
+from pybernetes.cluster import backup_history, control, hints, plan
 from pybernetes.cluster.pki import phases, renewal, rotation_state
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import status
-from pybernetes.operations.backup import history
+from pybernetes.operations.inspection import status
 from pybernetes.operations.machines import local
 
 from .arguments import (
@@ -52,7 +51,7 @@ def _status(arguments: argparse.Namespace) -> int:
     is_unready = bool(faults or control.unready(spec, cluster_status))
     cluster_status = status.with_faults(spec, cluster_status)
     key_rotation = rotation_state.load(spec)
-    backups = history.read(spec)
+    backups = backup_history.read(spec)
     certificate_expiry = renewal.expiry(spec)
     urls = status.urls(spec)
     verbose_reports = {}
@@ -60,7 +59,7 @@ def _status(arguments: argparse.Namespace) -> int:
     # A worker machine runs no control plane, and so has no gRPC API.
     grpc_access = {} if spec.worker else plan.grpc_access(spec)
     if arguments.verbose:
-        from pybernetes.operations import details
+        from pybernetes.operations.inspection import details
 
         verbose_reports = details.observe(require_control_plane(spec))
     if spec.machine:  # this is one machine of a cluster that can have several
@@ -93,7 +92,7 @@ def _status(arguments: argparse.Namespace) -> int:
         lines.append(rotation_line)
     lines += _format_release(spec)
     if not spec.worker:
-        lines += history.format_history(spec, backups)
+        lines += backup_history.format_history(spec, backups)
     lines += status.format_grpc(grpc_access).splitlines()
     lines += status.format_urls(urls)
     if machine_listing:

@@ -11,8 +11,8 @@ import sys
 from pybernetes.cluster import control, directory_lock, hints, launch, programs, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.machines import local
-from pybernetes.operations.preparation import prepare
-from pybernetes.operations.supervising import supervise
+from pybernetes.operations.start.preparation import prepare
+from pybernetes.operations.start.supervising import supervise
 from pybernetes.operations.systemd import service, unit
 
 from .arguments import Commands, data_dir, existing_cluster

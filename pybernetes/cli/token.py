@@ -58,7 +58,7 @@ def _run_as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable
 
 
 def _print_bootstrap_kubeconfig(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.joining import create_bootstrap_kubeconfig
+    from pybernetes.operations.nodes.joining import create_bootstrap_kubeconfig
 
     print(run_async(create_bootstrap_kubeconfig(running_control_plane(arguments))), end="")
     return 0

@@ -4,8 +4,8 @@ import argparse
 import os
 
 from pybernetes.cluster import directory_lock, hints, run_dir
+from pybernetes.operations.start.up import bring_up, require_spare_member
 from pybernetes.operations.systemd import service
-from pybernetes.operations.up import bring_up, require_spare_member
 
 from .arguments import Commands, data_dir, existing_cluster
 from .install import add_restart_flags, require_systemd

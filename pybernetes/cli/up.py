@@ -1,4 +1,4 @@
-"""The command `pybernetes up`: its flags and its output. `operations/up.py` does the work.
+"""The command `pybernetes up`: its flags and its output. `operations.start` does the work.
 
 Most flags are settings that the cluster remembers, and `cluster/settings.py` declares those. This
 module adds the flags that concern only one run of the command.
@@ -16,11 +16,11 @@ from pybernetes.cluster.setting_types import Group
 from pybernetes.cluster.settings import FULL, LOOPBACK, SETTINGS, flag_of
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.cluster.spec_changes import with_split_ranges
-from pybernetes.operations import external_etcd
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local
-from pybernetes.operations.purge import clear_deleted_cluster
-from pybernetes.operations.up import bring_up
+from pybernetes.operations.start.up import bring_up
+from pybernetes.operations.stop.purge import clear_deleted_cluster
+from pybernetes.operations.store import external_etcd
 
 from .arguments import Add, Commands, add_timeout, cluster_name, data_dir, given_values
 from .setting_flags import add_setting
@@ -201,14 +201,14 @@ def _start_cluster(arguments: argparse.Namespace, overrides: dict[str, Any]) -> 
 def _print_warnings(spec: ClusterSpec, old_spec: ClusterSpec | None, directory: Path) -> None:
     """Tell the user what the cluster cannot do on this host, or with its new settings."""
     if old_spec and old_spec.images != "always" and spec.images == "always":
-        from pybernetes.operations.host_programs import warn_about_missing_images
+        from pybernetes.operations.start.host_programs import warn_about_missing_images
 
         warn_about_missing_images(spec, old_spec.images)
     for note in startup.notes(spec):
         # Make the note's commands ready to paste: add the cluster's flag, and sudo or a path.
         print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
-        from pybernetes.operations import node_sizes
+        from pybernetes.operations.nodes import node_sizes
 
         for warning in node_sizes.warnings(spec):
             print(warning)

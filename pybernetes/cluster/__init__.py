@@ -18,6 +18,7 @@ Where it is kept:
     leftover_files                    recognizes a data directory that has lost its cluster.json
     run_dir, launch                   the lock, pid files and launch record of a running cluster
     store_data                        notices that a store member has lost its data
+    backup_history                    the last backup, and the last failure of a scheduled one
 
 How it runs:
     supervisor, children, control     the loop, the state of its processes, and its status socket

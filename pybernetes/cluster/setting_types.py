@@ -42,7 +42,7 @@ class Changes(Enum):
     NEVER = auto()
     AFTER_DOWN = auto()
     WHILE_RUNNING = auto()
-    """`operations/up.py` must then apply the new value to the running cluster."""
+    """`operations/start/up.py` must then apply the new value to the running cluster."""
 
 
 class Machines(Enum):

@@ -302,6 +302,11 @@ class ClusterSpec(ClusterSettings):
         return self.data_dir / "api-servers"
 
     @property
+    def backup_credentials_file(self) -> Path:
+        """The AWS_* variables from `up --backup-to`. Backups leave this file out."""
+        return self.data_dir / "backup-credentials.json"
+
+    @property
     def added_nodes_dir(self) -> Path:
         """Directory of the autoscaler's marker files, one for each node that it has added."""
         return self.data_dir / ADDED_NODES

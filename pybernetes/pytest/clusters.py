@@ -28,8 +28,8 @@ from pybernetes.contracts import node_size
 from pybernetes.linux import IS_LINUX, mounting
 from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
-from pybernetes.operations import faults
 from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
+from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.unset import UnsetStr, is_unset
 
@@ -200,7 +200,9 @@ class Clusters:
         try:
             self._run_up(f"--from={os.fspath(snapshot)}", *flags)
         except ClusterError:
-            faults.run("down", cluster_flag)  # `up` leaves a copy running whose pods are not Ready
+            service_faults.run(
+                "down", cluster_flag
+            )  # `up` leaves a copy running whose pods are not Ready
             raise
         spec = load(data_dir)
         assert spec is not None  # created by `up`
@@ -304,7 +306,7 @@ class Clusters:
 
     def _run_up(self, *flags: str) -> None:
         """Run `pybernetes up`, and keep what it says of a strict cluster's limits."""
-        lines = faults.run("up", *flags, meanwhile=_import_client).splitlines()
+        lines = service_faults.run("up", *flags, meanwhile=_import_client).splitlines()
         self._summary.add_notes(line for line in lines if line.startswith(LIMIT_PREFIX))
 
     def existing(self, kubeconfig: Path) -> "Cluster":
@@ -401,7 +403,7 @@ def _stop(spec: ClusterSpec) -> None:
     run_dir.discard_pods(spec.run)  # asks for pods to be killed and removed, which is quicker
     supervisor_pid = run_dir.locked_by(spec.run)
     if not run_dir.end_supervisor(spec.run, supervisor_pid, STOP_TIMEOUT_S):
-        faults.run("down", f"--data-dir={spec.data_dir}")
+        service_faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)  # deletes the record that the cluster is up
     _protect_mounts(spec.data_dir)
     if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs

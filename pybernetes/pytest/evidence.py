@@ -11,7 +11,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import NodeFaults
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import status
+from pybernetes.operations.inspection import status
 
 from .waiting import events_of
 

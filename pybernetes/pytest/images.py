@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 
 from .namespace import Namespace
 
@@ -51,7 +51,7 @@ async def build(
         data_dir = cluster.kubeconfig.parent if cluster.container else cluster.spec.data_dir
         command = ("build", f"--data-dir={data_dir}", f"--tag={tag}", *arguments)
         try:
-            await asyncio.to_thread(faults.run, *command)
+            await asyncio.to_thread(service_faults.run, *command)
             builds[tag] = _Build(arguments)
         except ClusterError as error:  # later tests fail at once, without building again
             builds[tag] = _Build(arguments, str(error))
@@ -70,9 +70,9 @@ async def load(self: Namespace[Any], image: str | os.PathLike[str]) -> None:
     _require_images(cluster, "load")
     if cluster.container:
         data_dir = f"--data-dir={cluster.kubeconfig.parent}"
-        await asyncio.to_thread(faults.run, "load", data_dir, "--", source)
+        await asyncio.to_thread(service_faults.run, "load", data_dir, "--", source)
     else:
-        from pybernetes.operations.images import load_image  # slow to import
+        from pybernetes.operations.images.loading import load_image  # slow to import
 
         await asyncio.to_thread(load_image, cluster.spec, source, "")
 

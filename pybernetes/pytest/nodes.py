@@ -17,7 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import CONTROL_PLANE, Fault, Kind
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import node_faults
+from pybernetes.operations.faults import node_faults
 
 from . import waiting
 from .access import Access

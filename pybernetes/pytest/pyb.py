@@ -17,7 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import faults as process_faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.testbed.operator import settle
 
 from . import explore, images, in_docker, operators, settling, teardown
@@ -148,8 +148,8 @@ class Cluster:
         """
         __tracebackhide__ = True
         spec = self._require_process_spec("kill")
-        process_faults.wait_running(spec, name)
-        process_faults.kill(spec, name)
+        service_faults.wait_running(spec, name)
+        service_faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
         """Freeze a process until `resume` is called, or until the end of a `with` block.
@@ -158,8 +158,8 @@ class Cluster:
         """
         __tracebackhide__ = True
         spec = self._require_process_spec("pause")
-        process_faults.wait_running(spec, name)
-        process_faults.pause(spec, name)
+        service_faults.wait_running(spec, name)
+        service_faults.pause(spec, name)
         block = ExitStack()
         block.callback(self.resume, name)
         return block
@@ -167,7 +167,7 @@ class Cluster:
     def resume(self, name: str) -> None:
         """Resume a paused process."""
         __tracebackhide__ = True
-        process_faults.resume(self._require_process_spec("resume"), name)
+        service_faults.resume(self._require_process_spec("resume"), name)
 
     def _require_process_spec(self, verb: str) -> ClusterSpec:
         """Return the spec for signalling processes. `verb` names the caller in the error."""

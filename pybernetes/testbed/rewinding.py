@@ -22,7 +22,7 @@ from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import ApiError
-from pybernetes.operations.backup import etcd, stores
+from pybernetes.operations.store import etcd, stores
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue

@@ -16,8 +16,9 @@ from pybernetes.cluster import fault_record, plan, platforms
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
-from pybernetes.operations.backup import archive, copying, destinations, etcd, saving, stores
+from pybernetes.operations.backup import archive, copying, destinations, saving
 from pybernetes.operations.backup.relocation import relocation
+from pybernetes.operations.store import etcd, stores
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.backup import backups
 from pybernetes.services.store.core.key_value import KeyValue, key_value

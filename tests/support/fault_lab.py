@@ -21,7 +21,7 @@ from pybernetes.linux import namespaces
 from pybernetes.linux.files import socket_address
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.rootless_network import port_on_host
-from pybernetes.operations.node_faults import _networks_of
+from pybernetes.operations.faults.node_faults import _networks_of
 from pybernetes.pytest import Pyb
 from pybernetes.testing.ports import free_port
 from pybernetes.uninterrupted import in_own_thread

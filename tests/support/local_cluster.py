@@ -16,7 +16,8 @@ from pybernetes.client.settle import Components, components
 from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
-from pybernetes.operations import activity, faults
+from pybernetes.operations import activity
+from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
@@ -152,8 +153,8 @@ class LocalCluster:
         After SIGSTOP the supervisor leaves it paused.
         """
         if number == signal.SIGSTOP:
-            return faults.pause(self.spec, name)
-        faults.wait_running(self.spec, name)
+            return service_faults.pause(self.spec, name)
+        service_faults.wait_running(self.spec, name)
         pid = run_dir.pid_of(self.spec.run, name)
         assert pid, f"{name} does not run"
         os.kill(pid, number)

@@ -26,7 +26,7 @@ from pybernetes.cluster import plan
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.lease import LEASE_NAMESPACE
@@ -185,7 +185,7 @@ async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, finished: async
         with suppress(TimeoutError):
             await asyncio.wait_for(finished.wait(), churn.kill_every_s)
             return kills
-        await asyncio.to_thread(faults.kill, cluster.spec, NODE)
+        await asyncio.to_thread(service_faults.kill, cluster.spec, NODE)
         kills += 1
         await _heartbeat_after(pods.client, SystemClock().now())
 

@@ -44,9 +44,9 @@ from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import status
 from pybernetes.operations.doctor import findings as host_findings
 from pybernetes.operations.doctor import pasting
+from pybernetes.operations.inspection import status
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
 from ..arguments import running_control_plane

@@ -7,7 +7,8 @@ at three times:
   cluster needs, and `issuer` does the cryptography.
 - While the cluster runs, `renewal` repeats that before a certificate expires. The keys stay.
 - `pybernetes rotate` replaces the CAs and the service account key. `phases` is that state machine,
-  and `rotation_state` installs each phase on this machine.
+  and `rotation_state` stores its phase on this machine. `rotation_keys` generates and installs the
+  keys, and `sealing` encrypts them for the other machines.
 
 A worker machine has no CA key. Its machine agent gets the certificates from the control plane.
 """

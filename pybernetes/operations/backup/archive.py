@@ -30,6 +30,8 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
+from ..store.etcd import Leases
+
 FORMAT = 1
 FORMAT_WITH_PARTS = 2
 MANIFEST = "manifest.json"
@@ -57,8 +59,6 @@ FRAMES_MAX = 500_000
 _FRAME_NAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
 
 T = TypeVar("T")
-Leases = dict[int, int]
-"""The seconds that each lease has left, by ID."""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

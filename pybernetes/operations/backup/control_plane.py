@@ -19,9 +19,8 @@ from pybernetes.cluster.plan import CA_NAMES, SIGNING_KEY
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import BadRequest
 
-from .. import control_plane_files
-from ..control_plane_files import COPIES, SERVICES, Shared
-from ..machines import core, roster
+from ..machines import control_plane_files, core, roster
+from ..machines.control_plane_files import COPIES, SERVICES, Shared
 from ..machines.core import Machine, Machines
 
 NODE_SERVICES = ("nodeagent", "proxy")

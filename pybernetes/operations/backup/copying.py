@@ -22,7 +22,7 @@ from pybernetes.engine.images.store import Store
 from pybernetes.linux.files import sync_directory
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
-from ..purge import purge
+from ..stop.purge import purge
 from . import (
     archive,
     control_plane,

@@ -21,9 +21,9 @@ from pybernetes.engine.core import references
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.runtime.docker import loaded
 
-from ..docker_loads import record_loaded
-from ..images import ctr_images
-from ..local_images import EngineImage
+from ..images.docker_loads import record_loaded
+from ..images.loading import ctr_images
+from ..images.local_images import EngineImage
 from . import outside, parts
 
 PART: Final = "engine-images"
@@ -119,9 +119,9 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
     A tag that the engine already has keeps its current image, since other clusters and programs use
     it too. A warning lists the tags for which the archive has a different image.
     """
-    from .. import images
+    from ..images import loading
 
-    runtime = images.runtime_of(spec)
+    runtime = loading.runtime_of(spec)
     engine_digests = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
     with NamedTemporaryFile(dir=spec.data_dir, prefix="images.", suffix=".partial") as file:
         with parts.decoding():
@@ -129,7 +129,7 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
         archive_digests = remove_tags(file.file, unwanted=engine_digests)
         has_new_tags = bool(archive_digests.keys() - engine_digests.keys())
         if has_new_tags:
-            images.load_image(spec, file.name, name="")
+            loading.load_image(spec, file.name, name="")
     differing_tags = [
         name
         for name in archive_digests.keys() & engine_digests.keys()

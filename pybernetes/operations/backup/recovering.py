@@ -17,9 +17,10 @@ from pybernetes.linux.files import sync_directory
 from pybernetes.machinery import timestamps
 from pybernetes.services.store.backup.offline import Replayed
 
-from ..machines import local, peers, roster
+from ..machines import local, old_control_plane, peers, roster
+from ..store import etcd, stores
 from ..systemd import service as systemd
-from . import etcd, progress, replacing, restoring, saving, stores, takeover
+from . import progress, replacing, restoring, saving, takeover
 from .destinations import SUFFIX, Directory
 from .progress import Progress
 
@@ -45,9 +46,9 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         # The old store's data is moved next to the archive, and kept there.
         replaced_dir = Path(marker.archive).parent
         if any(replaced_dir.glob("store-*")):  # left by an interrupted run
-            replaced_dir = replacing.new_directory(spec.data_dir)
+            replaced_dir = old_control_plane.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
-        replacing.set_aside(spec.data_dir, replaced_dir)
+        old_control_plane.set_aside(spec.data_dir, replaced_dir)
         # The epoch numbers the store's incarnations. A new one keeps the old store's members out.
         spec = takeover.new_epoch(spec, specs=(spec,), now_s=SystemClock().now().timestamp())
         save(spec)
@@ -67,10 +68,10 @@ def _stop_and_archive(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
     if not is_confirmed:
         _confirm()
         _require_no_quorum(spec)
-    replacing.stop_control_plane(spec)
+    old_control_plane.stop(spec)
     # The supervisor has just ended, so stopping its systemd service leaves the pods running.
     systemd.stop(spec.data_dir)
-    target = Directory(replacing.new_directory(spec.data_dir))
+    target = Directory(old_control_plane.new_directory(spec.data_dir))
     saving.save(spec, target, ARCHIVE_NAME, saving.read_offline(spec, warns=False).state)
     marker = Progress(
         secrets.token_hex(16), target.url(ARCHIVE_NAME), is_replacing=True, is_recovery=True

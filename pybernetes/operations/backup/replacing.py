@@ -1,17 +1,16 @@
-"""The steps that replace a machine's store, shared by `restore`, `recover` and rejoining.
+"""The steps that replace a machine's store, shared by `restore`, `recover` and `up --from`.
 
-Old data is moved aside, not deleted, and each step can be repeated after an interruption.
+Each step can be repeated after an interruption. The old store is put out of the way first; see
+`machines.old_control_plane`.
 """
 
 import asyncio
 import os
 import secrets
-import tempfile
-from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from pybernetes.cluster import directory_lock, launch, plan, run_dir
+from pybernetes.cluster import directory_lock
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import sync_directory
@@ -19,8 +18,9 @@ from pybernetes.services.store.backup import backups
 from pybernetes.services.store.storage.disk import DiskFailed
 
 from ..machines import local
+from ..store import stores
 from ..systemd import service as systemd
-from . import progress, stores
+from . import progress
 from .archive import Backup
 
 REVISION_BUMP_MIN = 1_000_000
@@ -40,31 +40,6 @@ def exclusive(data_dir: Path) -> AbstractContextManager[None]:
     # Wait for the lock only if there is a systemd service, which holds it briefly as it starts.
     wait_s = directory_lock.WAIT_S if systemd.find(data_dir) else 0
     return directory_lock.held(data_dir, wait_s)
-
-
-def stop_control_plane(spec: ClusterSpec) -> None:
-    """Kill the supervisor and the control plane.
-
-    Pods keep running. The next `pybernetes up` replaces the cluster's remaining processes.
-    """
-    if (supervisor_pid := run_dir.locked_by(spec.run)) is not None:
-        launch.hand_over(spec, supervisor_pid)  # saves its settings for the next supervisor
-        run_dir.end([supervisor_pid], grace_s=0)  # on SIGTERM it would stop the pods
-    local.kill_control_plane(spec, plan.MACHINE)  # also kills the machine agent
-
-
-def new_directory(data_dir: Path) -> Path:
-    """Create a directory for the files that are replaced."""
-    prefix = f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}."
-    return Path(tempfile.mkdtemp(prefix=prefix, dir=data_dir))
-
-
-def set_aside(data_dir: Path, target: Path, names: Iterable[str] = ()) -> None:
-    """Move the store's data and the entries `names` to `target`. Raises OSError."""
-    for path in (*sorted(data_dir.glob("store-*")), *(data_dir / name for name in names)):
-        if os.path.lexists(path):
-            path.rename(target / path.name)
-    sync_directory(target)
 
 
 def write_store(spec: ClusterSpec, backup: Backup) -> None:

@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
-from pybernetes.cluster import hints, launch, networks, ports, preflight, run_dir
+from pybernetes.cluster import backup_history, hints, launch, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.component.clock import SystemClock
@@ -26,23 +26,20 @@ from pybernetes.linux.files import sync_directory
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.primitives.dataclass import dataclass
 
-from .. import control_plane_files, external_etcd
-from ..control_plane_files import COPIES, Shared
-from ..machines import local, peers, roster
+from ..machines import control_plane_files, local, old_control_plane, peers, roster
+from ..machines.control_plane_files import COPIES, Shared
 from ..machines.core import Machines
+from ..store import etcd, external_etcd, stores
 from ..systemd import service as systemd
 from . import (
     archive,
     control_plane,
     destinations,
-    etcd,
-    history,
     locations,
     progress,
     replacing,
     retention,
     settings,
-    stores,
     takeover,
 )
 from .archive import Backup
@@ -55,7 +52,7 @@ REPLACED_ENTRIES = (
     COPIES,
     "kubeconfig",
     f"run/{launch.FILE}",
-    history.FILE,
+    backup_history.FILE,
     retention.ID_FILE,
     local.ROSTER,
     local.JOINING,
@@ -297,9 +294,9 @@ def install(spec: ClusterSpec, shared_config: Shared, backup: Backup) -> Cluster
 
 def _set_aside(existing: ClusterSpec) -> None:
     _refuse_running(existing)  # recheck: from here on, `up` refuses to start the cluster
-    replaced_dir = replacing.new_directory(existing.data_dir)
+    replaced_dir = old_control_plane.new_directory(existing.data_dir)
     shutil.copy(existing.data_dir / "cluster.json", replaced_dir)
-    replacing.set_aside(existing.data_dir, replaced_dir, REPLACED_ENTRIES)
+    old_control_plane.set_aside(existing.data_dir, replaced_dir, REPLACED_ENTRIES)
     print(f"What the backup replaces is kept in {replaced_dir}")
 
 

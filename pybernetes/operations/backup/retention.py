@@ -4,10 +4,11 @@ import re
 import secrets
 from collections.abc import Iterable
 
+from pybernetes.cluster import backup_history
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
 
-from . import history, saving, settings
+from . import saving, settings
 from .destinations import PARTIAL, SUFFIX, destination
 
 ID_FILE = "backup-id"
@@ -29,19 +30,19 @@ def back_up_on_schedule(spec: ClusterSpec) -> bool:
         target = destination(spec.backup_to, spec.data_dir)
         name = saving.archive_name(prefix)
         time = saving.save(spec, target, name).manifest.time
-        history.update(spec, time=time, destination=target.url(name))
+        backup_history.update(spec, time=time, destination=target.url(name))
     except (ClusterError, OSError) as error:
-        history.record_failure(spec, str(error))
+        backup_history.record_failure(spec, str(error))
         return False
     schedule_fields = {"scheduled_time": time, "scheduled_to": spec.backup_to}
     try:
         for old_name in expired(target.names(prefix), prefix, name, spec.backup_keep):
             target.delete(old_name)
-        history.update(spec, **schedule_fields, failing=False)
+        backup_history.update(spec, **schedule_fields, failing=False)
     except (ClusterError, OSError) as error:
         # The backup counts as done, so that it is not retried early. Each retry would add an
         # archive that may be locked against deletion too.
-        history.record_failure(
+        backup_history.record_failure(
             spec, f"it was saved, but old ones were not deleted: {error}", **schedule_fields
         )
         return False

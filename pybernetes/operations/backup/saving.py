@@ -42,7 +42,8 @@ from pybernetes.services.store.storage.directory import WrongDirectory
 from pybernetes.uninterrupted import in_thread
 
 from .. import activity
-from . import archive, control_plane, engine_images, etcd, outside, parts, stores
+from ..store import etcd, stores
+from . import archive, control_plane, engine_images, outside, parts
 from .archive import Manifest
 from .destinations import SUFFIX, Destination
 from .relocation import ENCRYPTED

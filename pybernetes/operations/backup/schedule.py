@@ -5,11 +5,9 @@ import signal
 import time
 from collections.abc import Callable
 
-from pybernetes.cluster import forks
+from pybernetes.cluster import backup_history, forks
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.clock import SystemClock
-
-from . import history
 
 RETRY_MAX_S = 300.0
 """The retry delay after a failure; at most the backup interval."""
@@ -34,7 +32,7 @@ class Schedule:
         self._retry_at_s = 0.0
         self._start_deadline_s = time.monotonic() + START_S
         self._spec: ClusterSpec | None = None
-        self._history = history.History()
+        self._history = backup_history.History()
 
     def poll(
         self, spec: ClusterSpec, close_inherited: Callable[[], None], *, is_ready: bool
@@ -47,13 +45,13 @@ class Schedule:
             return
         if spec is not self._spec:  # the first call, or the settings have been reloaded
             self._spec = spec
-            self._history = history.read(spec)
+            self._history = backup_history.read(spec)
             self._retry_at_s = 0.0
         is_starting = not is_ready and time.monotonic() < self._start_deadline_s
         if not spec.backup_to or is_starting or time.monotonic() < self._retry_at_s:
             return
         now_s = SystemClock().now().timestamp()
-        if now_s < history.due_s(spec, self._history, now_s):
+        if now_s < backup_history.due_s(spec, self._history, now_s):
             return
         self._started_s = time.monotonic()
         # Set in advance, in case this attempt fails.
@@ -61,7 +59,7 @@ class Schedule:
         try:
             self._worker_pid = forks.fork(lambda: _back_up_in_worker(spec, close_inherited))
         except OSError as error:
-            history.record_failure(spec, f"cannot fork: {error.strerror}")
+            backup_history.record_failure(spec, f"cannot fork: {error.strerror}")
 
     def stop(self) -> None:
         """Kill the worker, if there is one; the next backup deletes its partial file."""
@@ -80,9 +78,11 @@ class Schedule:
         code = os.waitstatus_to_exitcode(status)
         if code not in (0, EXIT_FAILURE_RECORDED):
             reason = f"{forks.describe_exit(code)}; see logs/supervisor.log"
-            history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else reason)
+            backup_history.record_failure(
+                spec, f"it took over {DURATION_MAX_S} s" if is_late else reason
+            )
         self._worker_pid = None
-        self._history = history.read(spec)
+        self._history = backup_history.read(spec)
         return True
 
 

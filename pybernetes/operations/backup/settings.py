@@ -13,8 +13,6 @@ from pybernetes.linux.files import replace_file
 
 from .locations import MISSING_EXTRA, S3
 
-CREDENTIALS = "backup-credentials.json"
-"""The file that stores the AWS_* variables from `up --backup-to`. It is excluded from backups."""
 AWS_PREFIX = "AWS_"
 AWS_FILES = {
     "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials",
@@ -88,7 +86,7 @@ def save_credentials(spec: ClusterSpec) -> None:
 
     If it has none, keep the old ones.
     """
-    file = spec.data_dir / CREDENTIALS
+    file = spec.backup_credentials_file
     variables = _aws_variables()
     if not spec.backup_to.startswith(S3):
         file.unlink(missing_ok=True)
@@ -107,7 +105,7 @@ def default_to_saved_credentials(spec: ClusterSpec) -> None:
 
 def use_saved_credentials(spec: ClusterSpec) -> None:
     """Replace this process's AWS_* variables with the saved ones, if any. Raises ClusterError."""
-    file = spec.data_dir / CREDENTIALS
+    file = spec.backup_credentials_file
     if not file.exists():
         return
     for name in _aws_variables():

@@ -30,8 +30,8 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.phrases import format_names
 from pybernetes.tasks import TaskGroup
 
-from .. import faults, node_faults
-from ..faults import SUPERVISOR, NotRunning, Paused
+from ..faults import node_faults, service_faults
+from ..faults.service_faults import SUPERVISOR, NotRunning, Paused
 from . import nodes, pods
 from .report import Outcome
 from .schedule import APPLICATION_KINDS, DISK, FREEZE, KILL, KILL_POD, Fault
@@ -62,7 +62,7 @@ class Injector:
         self,
         spec: ClusterSpec,
         log: Callable[[str], None],
-        command: Sequence[str] = faults.PYBERNETES,
+        command: Sequence[str] = service_faults.PYBERNETES,
         namespace: str = "default",
     ) -> None:
         """`log` receives progress lines; `command` is how to run `pybernetes`.
@@ -107,7 +107,7 @@ class Injector:
         started_s = time.monotonic()
         try:
             if fault.kind != DISK:
-                faults.check_not_paused(self._spec, fault.target)
+                service_faults.check_not_paused(self._spec, fault.target)
             killed_pid = await self._apply_process_fault(fault)
         except NotRunning:
             self.log_progress(f"{fault.label}: skipped, it is not running")
@@ -129,9 +129,9 @@ class Injector:
 
     async def _apply_process_fault(self, fault: Fault) -> int:
         """Inject a fault for its duration; return the pid of the killed process, or 0."""
-        killed_pid = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
+        killed_pid = service_faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
         if fault.kind == FREEZE:
-            faults.freeze(self._spec, fault.target)
+            service_faults.freeze(self._spec, fault.target)
         try:
             self.log_progress(fault.description)
             if fault.kind == DISK:
@@ -141,8 +141,8 @@ class Injector:
         finally:
             if fault.kind == FREEZE:
                 with suppress(Paused):  # meanwhile, it has been paused for longer
-                    faults.check_not_paused(self._spec, fault.target)
-                    faults.thaw(self._spec, fault.target)
+                    service_faults.check_not_paused(self._spec, fault.target)
+                    service_faults.thaw(self._spec, fault.target)
         return killed_pid
 
     async def _inject_in_turn(self, application_faults: Sequence[Fault]) -> None:
@@ -198,7 +198,7 @@ class Injector:
             raise Skipped(f"another fault involves {format_names(taken)}")
         try:
             for agent in agents_of(self._spec, fault.nodes):
-                faults.check_not_paused(self._spec, agent)
+                service_faults.check_not_paused(self._spec, agent)
         except Paused as error:
             raise Skipped(str(error)) from error
         caused: list[NodeFault] = []
@@ -257,7 +257,7 @@ class Injector:
 
     async def _keep_disk_full(self, duration_s: float) -> None:
         until_s = time.monotonic() + duration_s
-        with faults.DiskFiller(self._spec.data_dir) as filler:
+        with service_faults.DiskFiller(self._spec.data_dir) as filler:
             while time.monotonic() < until_s:
                 await asyncio.to_thread(filler.fill)
                 await asyncio.sleep(RETRY_S)
@@ -269,7 +269,9 @@ class Injector:
             # `launch.exists` is false after `pybernetes down`. `locked_by` is the supervisor's PID.
             while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
                 try:
-                    await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
+                    await asyncio.to_thread(
+                        service_faults.resume, self._spec, SUPERVISOR, self._command
+                    )
                 except ClusterError as error:  # other faults are in effect
                     self.log_progress(str(error).splitlines()[0])
                     if time.monotonic() > deadline_s:

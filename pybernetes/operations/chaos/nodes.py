@@ -12,7 +12,7 @@ from pybernetes.machinery.conditions import is_ready
 from pybernetes.primitives.phrases import format_names
 from pybernetes.rules.node_labels import SIMULATED
 
-from .. import node_faults
+from ..faults import node_faults
 from .schedule import ISOLATE, ISOLATE_FROM, PAUSE, STOP, Fault
 
 _KINDS = {STOP: Kind.STOP, PAUSE: Kind.PAUSE, ISOLATE: Kind.ISOLATE, ISOLATE_FROM: Kind.ISOLATE}

@@ -6,15 +6,15 @@ from contextlib import suppress
 from pybernetes.cluster import hints, run_dir
 from pybernetes.cluster.spec import ClusterSpec
 
-from .. import faults
+from ..faults import service_faults
 from . import interruption
 from .options import check_duration
 
 
 def kill(spec: ClusterSpec, name: str) -> None:
     """Kill a process, and say what happens next. Raises ClusterError."""
-    faults.wait_running(spec, name)
-    pid = faults.kill(spec, name)
+    service_faults.wait_running(spec, name)
+    pid = service_faults.kill(spec, name)
     if run_dir.locked_by(spec.run) is None:
         sequel = "Nothing restarts the services until you run `pybernetes up`."
     else:
@@ -28,22 +28,22 @@ def freeze(spec: ClusterSpec, name: str, seconds: float) -> None:
     The supervisor does not take it for hung meanwhile. Raises ClusterError.
     """
     check_duration("--seconds", seconds)
-    faults.wait_running(spec, name)
-    faults.check_not_paused(spec, name)
+    service_faults.wait_running(spec, name)
+    service_faults.check_not_paused(spec, name)
     with suppress(KeyboardInterrupt):  # a normal way to end the fault
         interruption.run(_keep_frozen(spec, name, seconds))
 
 
 async def _keep_frozen(spec: ClusterSpec, name: str, seconds: float) -> None:
     try:
-        pid = faults.pause(spec, name)
+        pid = service_faults.pause(spec, name)
         hint = _agent_hint(name, verb="pause")
         _say(spec, f"Froze {name} (pid {pid}) for {seconds:g} s. Ctrl-C thaws it.{hint}")
         await asyncio.sleep(seconds)
     finally:
-        with suppress(faults.Paused):  # then `pybernetes node heal` thaws the node's agent
-            faults.check_node_is_up(spec, name)
-            faults.thaw(spec, name)
+        with suppress(service_faults.Paused):  # then `pybernetes node heal` thaws the node's agent
+            service_faults.check_node_is_up(spec, name)
+            service_faults.thaw(spec, name)
             _say(spec, f"Thawed {name}.")
 
 

@@ -19,7 +19,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup, leaves
 
-from .. import faults
+from ..faults import service_faults
 from . import interruption, load, nodes, pods, verdict
 from .check import Check
 from .injector import POLL_S, RECOVERY_TIMEOUT_S, SETTLE_S, Injector
@@ -56,9 +56,9 @@ def run(spec: ClusterSpec, options: Options) -> int:
     """Inject faults, print a report, and return the exit code. Raises ClusterError."""
     validate(options)
     for target in options.targets:
-        faults.check_target(spec, target)
+        service_faults.check_target(spec, target)
     if DISK in options.faults:
-        faults.check_disk(spec.data_dir)
+        service_faults.check_disk(spec.data_dir)
     # A running supervisor holds the lock of the cluster's run directory.
     if run_dir.locked_by(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
@@ -125,7 +125,7 @@ async def _find_victims(spec: ClusterSpec, options: Options, client: ObjectsClie
 def _plan(spec: ClusterSpec, options: Options, victims: Victims) -> list[Fault]:
     planned = []
     if kinds := options.faults_among(PROCESS_KINDS):
-        targets = options.targets or faults.targets(spec)
+        targets = options.targets or service_faults.targets(spec)
         planned += schedule(options.seed, options.seconds, targets, kinds)
     if kinds := options.faults_among(APPLICATION_KINDS):
         planned += application_schedule(options.seed, options.seconds, kinds, victims)

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.phrases import format_names
 
-from ..faults import SUPERVISOR
-from ..node_faults import CONTROL_PLANE_PEER
+from ..faults.node_faults import CONTROL_PLANE_PEER
+from ..faults.service_faults import SUPERVISOR
 
 KILL = "kill"
 FREEZE = "freeze"

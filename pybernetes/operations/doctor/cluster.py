@@ -12,8 +12,8 @@ from pybernetes.linux import rootless_network
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.host_restrictions import USE_FULL
 
-from .. import status
 from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
+from ..inspection import status
 from . import pasting, strict
 from .checks import ERROR, OK, WARNING, Check
 from .findings import NO_DNS

@@ -81,7 +81,7 @@ async def _provide_image(connection: Connection, spec: ClusterSpec, *, prefers_i
     if runtime == "process" and not prefers_image:
         return ""
     if runtime != "docker":  # with Docker, the node agent loads it for the pod's sandbox
-        from ..images import load_image
+        from ..images.loading import load_image
 
         with tempfile.NamedTemporaryFile(prefix="pybernetes-", buffering=0) as archive:
             archive.write(pause.archive(platform.machine()))

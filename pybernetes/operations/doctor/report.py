@@ -52,7 +52,7 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
         message = "not tested: pods run only in Docker, whose base image may need a download"
         yield Check("pod", WARNING, message, "pybernetes up --in-docker && pybernetes doctor")
         return
-    from .. import status
+    from ..inspection import status
     from . import host
 
     cluster_status = status.observe(spec) if spec else None  # None if the cluster is down

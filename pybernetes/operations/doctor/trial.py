@@ -26,7 +26,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 
-from .. import faults
+from ..faults import service_faults
 from .checks import ERROR, OK, WARNING, Check
 from .pods import ASK_WHY, SHOW_STATUS, PodError, run_one_pod
 
@@ -91,7 +91,7 @@ def _start_pod(data_dir: Path, settings: dict[str, Any]) -> Check:
     # The usual ports are left to a cluster that the user starts meanwhile.
     flags = format_flags({**settings, "api_port": ports.free_port(), "ingress": "off"})
     try:
-        faults.run("up", f"--data-dir={data_dir}", f"--owner={os.getpid()}", *flags)
+        service_faults.run("up", f"--data-dir={data_dir}", f"--owner={os.getpid()}", *flags)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
         asyncio.run(run_one_pod(spec))
@@ -171,5 +171,5 @@ def _locked(directory: Path) -> Iterator[None]:
 
 def _delete(directory: Path) -> None:
     data_dir = directory / DATA_DIR
-    faults.run("down", "--purge", f"--data-dir={data_dir}")
+    service_faults.run("down", "--purge", f"--data-dir={data_dir}")
     remove_tree(directory)

@@ -34,7 +34,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.primitives.dataclass import dataclass
 
 from ..activity import REPORT
-from ..down import STOP_TIMEOUT_S
+from ..stop.down import STOP_TIMEOUT_S
 from . import engine, image, tunnel
 from .engine import docker
 

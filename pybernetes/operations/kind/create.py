@@ -26,7 +26,7 @@ from pybernetes.machinery.names import dns1123_subdomain
 from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
-from ..up import bring_up
+from ..start.up import bring_up
 from . import config, containerd, coredns, kind_release, release
 
 FIELDS_BY_VARIABLE = {

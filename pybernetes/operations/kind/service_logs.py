@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.engine.logs import POLL_S
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
 
-from ..logs import Reader
+from ..inspection.logs import Reader
 
 
 async def read(path: Path, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:

@@ -11,6 +11,9 @@ service, a gRPC service on every control-plane machine. The roster has a record 
     tokens, token_text      join tokens
     join, leave, removal    add and remove machines
     store_members, quorum   change and protect the membership of the store
+    control_plane_files     the keys and settings that control-plane machines share
+    rotation_follower       installs the keys that another machine has rotated
     fencing                 stops the control planes that a restore has replaced
+    old_control_plane       moves the data of such a control plane aside
     listing, health, peers  find out and show the state of the machines
 """

@@ -19,7 +19,7 @@ import grpc
 
 import pybernetes
 from pybernetes.client.calls import api_error
-from pybernetes.cluster import plan
+from pybernetes.cluster import backup_history, plan
 from pybernetes.cluster.pki import renewal, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
@@ -30,7 +30,6 @@ from pybernetes.machinery.errors import Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
 
-from ..backup import history
 from . import local
 
 T = TypeVar("T")
@@ -93,7 +92,7 @@ def report(spec: ClusterSpec) -> pb.Report:
         address=spec.api_address,
         version=pybernetes.__version__,
         certificates_expire=renewal.expiry(spec)["expires"],
-        last_backup=history.read(spec).time,
+        last_backup=backup_history.read(spec).time,
         rotation=rotation_state.installed(spec),
     )
     if not spec.worker:

@@ -36,9 +36,8 @@ from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.machines import v1_pb2 as pb
 
-from .. import control_plane_files
 from . import client as calls
-from . import fencing, local, token_text
+from . import control_plane_files, fencing, local, old_control_plane, token_text
 from .token_text import Token
 
 CA_BYTES_MAX: Final = 64 << 10
@@ -244,15 +243,13 @@ def _retire_old_epoch(spec: ClusterSpec, cluster_epoch: int, target: str) -> Clu
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if cluster_epoch == spec.epoch or spec.worker:
         return spec
-    from ..backup import replacing  # loads the store's code, which other joins need not wait for
-
-    replacing.stop_control_plane(spec)
+    old_control_plane.stop(spec)
     # Save the fence first, so that the old control plane stays off if this join is interrupted.
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=cluster_epoch))
-    replaced_dir = replacing.new_directory(spec.data_dir)
+    replaced_dir = old_control_plane.new_directory(spec.data_dir)
     # copy rather than move: a retried join needs the keys
     shutil.copytree(spec.pki, replaced_dir / spec.pki.name)
-    replacing.set_aside(spec.data_dir, replaced_dir)
+    old_control_plane.set_aside(spec.data_dir, replaced_dir)
     print(f"The store data and keys from before the restore are kept in {replaced_dir}")
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 

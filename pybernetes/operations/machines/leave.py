@@ -18,11 +18,10 @@ from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.errors import NotFound, Unauthorized
 from pybernetes.rpc.machines import v1_pb2 as pb
 
-from .. import stranded_volumes
-from ..backup.settings import CREDENTIALS
-from ..control_plane_files import COPIES
+from ..nodes import stranded_volumes
 from . import client as calls
 from . import core, local, removal, roster, store_members
+from .control_plane_files import COPIES
 
 RETRY_S: Final = 20.0
 PROBE_TIMEOUT_S: Final = 1.0
@@ -66,7 +65,7 @@ def delete_credentials(spec: ClusterSpec) -> None:
         spec.api_servers_file,
         local.servers_file(spec),
         spec.data_dir / local.ROSTER,
-        spec.data_dir / CREDENTIALS,  # the AWS credentials for backups
+        spec.backup_credentials_file,
     ):
         file.unlink(missing_ok=True)
     save(replace(spec, environment={}))  # drops the services' saved environment variables

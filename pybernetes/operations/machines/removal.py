@@ -20,8 +20,8 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import Conflict, NotFound
 
-from ..joining import PROXY_LABEL
-from ..resizing import delete_nodes
+from ..nodes.joining import PROXY_LABEL
+from ..nodes.resizing import delete_nodes
 from . import core, peers, roster
 from .store_members import StoreMembers
 

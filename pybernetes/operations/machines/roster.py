@@ -18,7 +18,7 @@ from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
 
-from ..joining import NAMESPACE
+from ..nodes.joining import NAMESPACE
 from . import local
 from .core import Changes, Machine, Machines
 

@@ -33,9 +33,8 @@ from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
-from ..joining import NAMESPACE
-from ..rotation import follower
-from . import fencing, local, roster, store_members
+from ..nodes.joining import NAMESPACE
+from . import fencing, local, roster, rotation_follower, store_members
 from .client import CA, RETRY_FIRST_S, RETRY_MAX_S
 from .service import Service
 
@@ -87,7 +86,7 @@ async def start(
         report_now()
 
     tasks.create_task(become_ready(), name="register")
-    tasks.create_task(follower.follow(spec, client, on_keys_installed), name="rotation")
+    tasks.create_task(rotation_follower.follow(spec, client, on_keys_installed), name="rotation")
     return shutdown_handle
 
 

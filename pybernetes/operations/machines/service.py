@@ -38,9 +38,9 @@ from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 from pybernetes.tasks import TaskGroup
 
-from .. import control_plane_files, joining
+from ..nodes import joining
 from . import client as calls
-from . import core, fencing, health, local, removal, roster, tokens
+from . import control_plane_files, core, fencing, health, local, removal, roster, tokens
 from .core import Machine, Machines
 from .store_members import StoreMembers
 

@@ -19,7 +19,7 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import Forbidden, NotFound, Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 
-from ..joining import NAMESPACE, TOKEN_ID_CHARACTERS, TOKEN_SECRET_CHARACTERS, random_text
+from ..nodes.joining import NAMESPACE, TOKEN_ID_CHARACTERS, TOKEN_SECRET_CHARACTERS, random_text
 from . import token_text
 from .token_text import Token
 

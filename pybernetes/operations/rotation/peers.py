@@ -2,7 +2,7 @@
 
 A rotation advances in phases, each a `State` with a growing serial number. The latest is published
 in a Secret, sealed (encrypted) with the CA's key. The other machines watch that Secret
-(`follower.py`), install the phase, and report its serial in the roster, the cluster's list of
+(`rotation_follower`), install the phase, and report its serial in the roster, the cluster's list of
 machines. `spec.machine` is this machine's name; it is empty in a single-machine cluster.
 """
 
@@ -12,14 +12,14 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.pki import rotation_keys, sealing
 from pybernetes.cluster.pki.phases import State
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
 
-from ..joining import NAMESPACE
 from ..machines import core, roster
-from . import keys, sealing
-from .follower import NAME, SEALED, SERIAL
+from ..machines.rotation_follower import NAME, SEALED, SERIAL
+from ..nodes.joining import NAMESPACE
 
 TYPE: Final = "pybernetes.io/rotation"
 
@@ -38,12 +38,12 @@ class Peers:
         """
         # Without a phase, `install` finishes an interrupted installation and returns this machine's
         # current phase.
-        state = await asyncio.to_thread(keys.install, self._spec)
+        state = await asyncio.to_thread(rotation_keys.install, self._spec)
         if proposed is not None and proposed.serial > state.serial:
             state = proposed
         if self._spec.machine:
             state = await self._publish(state)
-        return await asyncio.to_thread(keys.install, self._spec, state)
+        return await asyncio.to_thread(rotation_keys.install, self._spec, state)
 
     async def behind(self, state: State) -> list[str]:
         """Return the names of the machines that have not yet installed this phase."""

@@ -17,7 +17,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Node, Pod, Secret, ServiceAccount
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.pki import phases
+from pybernetes.cluster.pki import phases, rotation_keys
 from pybernetes.cluster.pki.phases import CA, DONE, DROP, SIGN, TOKEN_KEY, TRUST, State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
@@ -29,7 +29,7 @@ from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
 from .. import admin
-from . import dependents, keys
+from . import dependents
 from .dependents import NAMES_MAX
 from .peers import Peers
 
@@ -44,7 +44,9 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors
 @asynccontextmanager
 async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
     """Yield a procedure whose client reloads the admin's certificate files as they change."""
-    await asyncio.to_thread(keys.install, spec)  # completes an interrupted installation, if any
+    await asyncio.to_thread(
+        rotation_keys.install, spec
+    )  # completes an interrupted installation, if any
     async with admin.connect(spec, field_manager="pybernetes-rotate") as client:
         yield Procedure(spec, client, timeout_s)
 
@@ -68,7 +70,7 @@ class Procedure:
         await self._repeat_until_done(self._synchronize)
         if self._state.phase == DONE:
             first_state = await asyncio.to_thread(
-                keys.begin, self._spec, self._state, requested_keys or default
+                rotation_keys.begin, self._spec, self._state, requested_keys or default
             )
             await self._enter_phase(first_state)
         state = self._state

@@ -19,7 +19,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Json
-from pybernetes.operations.backup import etcd, stores
+from pybernetes.operations.store import etcd, stores
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from pybernetes.component import fault_directory
-from pybernetes.operations import faults, node_faults
+from pybernetes.operations.faults import node_faults, service_faults
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.waiting import until
 
@@ -116,13 +116,13 @@ def test_an_interrupted_run_heals_its_own_faults_only(cluster, signal_number):
 
 
 def test_a_process_that_somebody_has_paused_stays_paused(cluster):
-    faults.pause(cluster.spec, "scheduler")
+    service_faults.pause(cluster.spec, "scheduler")
     try:
         output = run(PYBERNETES, *chaos(cluster, "--seconds=0.1", "--targets=scheduler"))
         assert "skipped, scheduler is paused" in output
         assert "scheduler is paused" in failing(*chaos(cluster, "freeze", "scheduler"))
     finally:
-        faults.thaw(cluster.spec, "scheduler")
+        service_faults.thaw(cluster.spec, "scheduler")
 
 
 def test_a_run_that_cannot_work_breaks_nothing(cluster):

@@ -15,7 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from pybernetes.cluster.plan import processes
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import Pair
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from tests.support.local_cluster import LocalCluster, failing, run
 from tests.support.waiting import until, until_logged
 
@@ -83,7 +83,7 @@ def assert_recovers(cluster: LocalCluster, names: tuple[str, ...]) -> None:
 
 
 def test_clients_of_a_paused_api_server_are_stale(cluster: LocalCluster) -> None:
-    faults.pause(cluster.spec, "apiserver")
+    service_faults.pause(cluster.spec, "apiserver")
     until(lambda: stale_processes(cluster), CLIENTS)
 
     status = failing("status", f"--data-dir={cluster.data_dir}")
@@ -94,18 +94,18 @@ def test_clients_of_a_paused_api_server_are_stale(cluster: LocalCluster) -> None
         assert "[-]watches failed" in get(cluster, name, "/readyz")[1]
         assert get(cluster, name, "/healthz") == (200, "ok")
 
-    faults.thaw(cluster.spec, "apiserver")
+    service_faults.thaw(cluster.spec, "apiserver")
     assert_recovers(cluster, CLIENTS)
     assert {row["restarts"] for row in cluster.processes().values()} == {0}
 
 
 def test_api_server_of_a_paused_store_is_stale(cluster: LocalCluster) -> None:
-    faults.pause(cluster.spec, "store-1")
+    service_faults.pause(cluster.spec, "store-1")
     until(lambda: "apiserver" in stale_processes(cluster))
 
     reason = cluster.processes()["apiserver"]["stale"]["reason"]
     assert reason.startswith("cannot watch the store: the store cannot be reached: ")
     assert "\npybernetes_stale_watches 1.0\n" in get(cluster, "apiserver", "/metrics")[1]
 
-    faults.thaw(cluster.spec, "store-1")
+    service_faults.thaw(cluster.spec, "store-1")
     assert_recovers(cluster, ("apiserver",))

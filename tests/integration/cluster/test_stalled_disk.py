@@ -18,7 +18,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import status
+from pybernetes.operations.inspection import status
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
 from tests.support.loop_disk import frozen, loop_disk

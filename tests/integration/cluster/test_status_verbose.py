@@ -13,7 +13,7 @@ from pybernetes.client.connect import connect
 from pybernetes.cluster import control
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc.channel import dial
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
@@ -50,11 +50,11 @@ async def test_status_shows_a_failing_controller_and_an_unresponsive_service(
         await client.delete(ReplicaSet, "refused", "default")
     text = run(PYBERNETES, *status, "--verbose")
     assert re.search(r"^default/kubernetes +[\d.]+:443/TCP +1/1 +0$", text, re.M)
-    faults.pause(spec, "proxy")
+    service_faults.pause(spec, "proxy")
     try:
         text = failing(*status, "--verbose")
     finally:
-        faults.resume(spec, "proxy")
+        service_faults.resume(spec, "proxy")
         next(each for each in control.statuses(spec, 90) if not control.unready(spec, each))
     assert "\nThe proxy does not respond: " in text
     assert re.search(r"^replicaset( +\d+){3} +\S+Z default/refused: .*PriorityClass", text, re.M)

@@ -14,7 +14,7 @@ import pybernetes
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.pids import wait_gone
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.paths import ROOT
@@ -61,13 +61,13 @@ def restarts_of(cluster):
 
 def test_frozen_service_is_restarted_but_a_paused_service_is_not(shared):
     restarts = restarts_of(shared)["controller"] + 1
-    paused = faults.pause(shared.spec, "scheduler")
-    faults.freeze(shared.spec, "controller")
+    paused = service_faults.pause(shared.spec, "scheduler")
+    service_faults.freeze(shared.spec, "controller")
     assert "unresponsive" in states_until(shared, "controller", state="ready", restarts=restarts)
     found = shared.processes()
     assert found["controller"]["detail"] == "hung: killed by the supervisor"
     assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
-    faults.resume(shared.spec, "scheduler")
+    service_faults.resume(shared.spec, "scheduler")
     states_until(shared, "scheduler", state="ready", pid=paused)
 
 
@@ -100,7 +100,7 @@ def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_pat
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         with subprocess.Popen(cluster.up_command, env=env, **pipes) as up:
             assert b" is ready" in up.stdout.readline()
-            faults.kill(cluster.spec, "supervisor")
+            service_faults.kill(cluster.spec, "supervisor")
             assert up.wait() == 1
             errors = [line for line in up.stderr if b"still starting the cluster" not in line]
             assert errors == [b"pybernetes: the supervisor was killed by SIGKILL\n"]
@@ -123,9 +123,9 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
         assert f"{setting}: this cluster is running with another value" in failing(
             "up", data_dir_flag, env={**os.environ, setting: "LimitRanger"}
         )
-        faults.kill(cluster.spec, "supervisor")
-        faults.kill(cluster.spec, "scheduler")
-        faults.freeze(cluster.spec, "controller")
+        service_faults.kill(cluster.spec, "supervisor")
+        service_faults.kill(cluster.spec, "scheduler")
+        service_faults.freeze(cluster.spec, "controller")
         assert "The supervisor is dead" in failing("status", data_dir_flag)
         assert {name: (x["state"], x["pid"]) for name, x in cluster.processes().items()} == {
             **{name: ("unsupervised", x["pid"]) for name, x in before.items()},
@@ -142,7 +142,7 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
         cluster.up()
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]
-        faults.freeze(cluster.spec, "supervisor")
+        service_faults.freeze(cluster.spec, "supervisor")
         assert "The supervisor does not respond" in failing("status", data_dir_flag)
     finally:
         cluster.down()
@@ -183,13 +183,13 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
     ):
         cluster.kubectl("create", "configmap", "kept")
         supervisor = run_dir.locked_by(cluster.spec.run)
-        with faults.DiskFiller(disk) as filler:
+        with service_faults.DiskFiller(disk) as filler:
             filler.fill()
             for log in cluster.spec.logs.iterdir():  # leave no space even in the last block
                 os.truncate(log, 4_096)
             filler.fill()
             for name in cluster.processes():
-                killed = faults.kill(cluster.spec, name)
+                killed = service_faults.kill(cluster.spec, name)
                 assert cluster.processes()[name]["pid"] != killed
             assert "No space left on device" in failing("up", f"--data-dir={disk / 'other'}")
             launch.forget(cluster.spec)  # simulate a cluster started by an earlier release
@@ -277,4 +277,4 @@ def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(shared):
 
 def test_the_disk_fault_refuses_the_root_file_system():
     with pytest.raises(ClusterError, match="needs a dedicated file system"):
-        faults.check_disk(Path("/"))
+        service_faults.check_disk(Path("/"))

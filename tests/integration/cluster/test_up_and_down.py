@@ -15,7 +15,7 @@ import pytest
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, save
 from pybernetes.linux.pids import wait_gone
-from pybernetes.operations.up import bring_up
+from pybernetes.operations.start.up import bring_up
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
 

@@ -19,7 +19,7 @@ from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informers
 from pybernetes.contracts.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import status
+from pybernetes.operations.inspection import status
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.proxy.core.routes.addresses import localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP

@@ -8,7 +8,8 @@ import orjson
 import pytest
 
 from pybernetes.cluster import control
-from pybernetes.operations import faults, status
+from pybernetes.operations.faults import service_faults
+from pybernetes.operations.inspection import status
 from tests.support.local_cluster import LocalCluster, running
 from tests.support.routes import gateway_crd, gateway_object, ingress
 from tests.support.waiting import until
@@ -40,7 +41,7 @@ def test_ports_listen_as_soon_as_the_proxy_is_ready(tmp_path: Path) -> None:
         cluster.settle()
         urls = [urlsplit(addresses[0]) for addresses in status.urls(cluster.spec).values()]
         for _ in range(3):
-            wait_for_new_proxy(cluster, old_pid=faults.kill(cluster.spec, "proxy"))
+            wait_for_new_proxy(cluster, old_pid=service_faults.kill(cluster.spec, "proxy"))
             for url in urls:
                 socket.create_connection(("127.0.0.1", url.port or 80)).close()
         assert "not loaded yet" not in (cluster.spec.logs / "proxy.log").read_text()

@@ -19,7 +19,7 @@ from pybernetes.contracts import policy_table
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.node_networks import socket_inside
 from pybernetes.machinery.errors import Forbidden, NotFound
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.testbed import accounts
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app
@@ -252,16 +252,16 @@ def test_nftables_table_is_restored_after_a_flush(world):
 
 
 def test_new_pod_waits_for_the_proxy_which_restarts_without_apiserver(world):
-    faults.pause(world.spec, "proxy")
+    service_faults.pause(world.spec, "proxy")
     try:
         world.assert_guest_is_denied()
         world.apply(pod("late", {}, app="vault"))
         world.kubectl("wait", "pod/late", "--for=jsonpath={.status.podIP}", f"--timeout={WAIT_S}s")
         late = world.cluster.kubectl_json("get", "pod/late")
         assert not [*world.cluster.data_dir.glob(f"nodes/*/pods/{late['metadata']['uid']}/netns")]
-        faults.pause(world.spec, "apiserver")
+        service_faults.pause(world.spec, "apiserver")
     finally:
-        faults.thaw(world.spec, "proxy")
+        service_faults.thaw(world.spec, "proxy")
     try:
         world.cluster.kill("proxy")
         while not serves(world):
@@ -269,7 +269,7 @@ def test_new_pod_waits_for_the_proxy_which_restarts_without_apiserver(world):
         assert {world.fetch("guest", "svc/both") for _ in range(20)} == {"lobby"}
         world.assert_guest_is_denied()
     finally:
-        faults.thaw(world.spec, "apiserver")
+        service_faults.thaw(world.spec, "apiserver")
     world.refresh()
     assert [world.connects(each, "late") for each in ("clerk", "guest")] == [True, False]
     world.kubectl("delete", "pod/late", "--now")  # it is behind the other tests' Service
@@ -284,7 +284,7 @@ def serves(world):
 
 
 def test_table_is_removed_if_policies_were_deleted_during_downtime(world):
-    faults.pause(world.spec, "proxy")
+    service_faults.pause(world.spec, "proxy")
     world.kubectl("delete", "netpol", "--all")
     world.cluster.kill("proxy")
     while "policy" in run("nft", "list", "tables"):

@@ -13,7 +13,7 @@ from pybernetes.cluster.spec import load
 from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
 from pybernetes.linux.pids import wait_gone
-from pybernetes.operations import faults as service_faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.services.proxy.core.firewall import fault_table
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.testing.ports import free_port

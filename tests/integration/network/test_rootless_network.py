@@ -21,7 +21,8 @@ from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.pids import wait_gone
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
-from pybernetes.operations import faults, status
+from pybernetes.operations.faults import service_faults
+from pybernetes.operations.inspection import status
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.testing.ports import free_port
 from tests.support import rootless_user
@@ -232,12 +233,12 @@ def test_a_pod_reaches_a_localhost_url_until_its_ingress_is_deleted(
     until(lambda: rootless.pyb.exec("a", *client), "200\n", ignoring=(CommandError,))
 
     if is_missed:
-        faults.pause(rootless.spec, "proxy")
+        service_faults.pause(rootless.spec, "proxy")
     for each in rootless.pyb.list("ingresses"):
         rootless.pyb.delete("ingresses", each["metadata"]["name"])
     if is_missed:
-        faults.kill(rootless.spec, "proxy")
-        faults.thaw(rootless.spec, "proxy")
+        service_faults.kill(rootless.spec, "proxy")
+        service_faults.thaw(rootless.spec, "proxy")
     system = rootless.pyb.cluster.run(rootless.pyb.cluster.access()).client
 
     def has_hosts() -> bool:
@@ -283,7 +284,7 @@ def test_a_closed_port_refuses_a_pod_at_every_address_even_after_the_proxy_is_ki
     for _ in range(2):
         output = rootless.pyb.exec("a", sys.executable, "-IS", "-c", program)
         assert output.split() == [str(errno.ECONNREFUSED)] * 3
-        faults.kill(rootless.spec, "proxy")
+        service_faults.kill(rootless.spec, "proxy")
         rootless.run("up")  # waits until the proxy is ready
     rootless.pyb.delete("service", "closed")
 
@@ -313,11 +314,11 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
 def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) -> None:
     before = [pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()]
     for name in ("supervisor", "node-1", "proxy"):
-        faults.kill(rootless.spec, name)
+        service_faults.kill(rootless.spec, name)
     rootless.run("up")
     rootless.assert_pods_are_connected()
     old_proxy = run_dir.running_pids(rootless.spec.run)["proxy"]
-    faults.kill(rootless.spec, "supervisor")
+    service_faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
     until_logged((rootless.spec.logs / "proxy.log").read_text, 'event="took over" unclaimed=0')
     assert wait_gone(old_proxy, WAIT_S)

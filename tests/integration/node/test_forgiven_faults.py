@@ -18,7 +18,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.contracts.forgiven import FORGIVEN
-from pybernetes.operations.images import load_image
+from pybernetes.operations.images.loading import load_image
 from pybernetes.services.nodeagent.pods import startup
 from tests.support import pod_bench
 from tests.support.builders import pod_tree

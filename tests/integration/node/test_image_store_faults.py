@@ -29,8 +29,8 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import archives, location
 from pybernetes.engine.images.store import UnpackingStore
 from pybernetes.linux.files import sync_file_system
-from pybernetes.operations.images import load_image
-from pybernetes.operations.stored_images import open_stores, prune_images, remove_images
+from pybernetes.operations.images.loading import load_image
+from pybernetes.operations.images.stored_images import open_stores, prune_images, remove_images
 from tests.support.image_layers import Entry, archive, digest_of, layer
 from tests.support.waiting import until
 

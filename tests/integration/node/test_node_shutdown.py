@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import serve
 from pybernetes.machinery.resource import Json
-from pybernetes.operations.joining import create_bootstrap_kubeconfig
+from pybernetes.operations.nodes.joining import create_bootstrap_kubeconfig
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config

@@ -11,7 +11,7 @@ import pytest
 
 from pybernetes.api.core_v1 import ContainerStatus, Event, Pod
 from pybernetes.component.clock import SystemClock
-from pybernetes.operations.images import load_image
+from pybernetes.operations.images.loading import load_image
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig

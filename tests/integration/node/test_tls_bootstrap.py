@@ -20,7 +20,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.run import serve
 from pybernetes.machinery.errors import NotFound
-from pybernetes.operations.joining import create_bootstrap_kubeconfig
+from pybernetes.operations.nodes.joining import create_bootstrap_kubeconfig
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config

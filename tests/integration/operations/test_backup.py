@@ -13,8 +13,8 @@ from dataclasses import replace
 
 import pytest
 
-from pybernetes.cluster import run_dir
-from pybernetes.operations.backup import destinations, history
+from pybernetes.cluster import backup_history, run_dir
+from pybernetes.operations.backup import destinations
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.small_disk import small_disk
@@ -70,7 +70,7 @@ def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, 
         cluster.kubectl("create", "secret", "generic", "s", "--from-literal=k=v")
         assert "data of volumes is not in a backup" in pybernetes(cluster, "backup", file)
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
-        first = history.read(cluster.spec)
+        first = backup_history.read(cluster.spec)
         assert first.destination == str(file)
         assert f"replaces the backup of {first.time}" in pybernetes(cluster, "backup", file)
         cluster.kubectl("create", "configmap", "later")
@@ -227,8 +227,8 @@ def test_scheduled_s3_backups_use_saved_credentials_and_can_be_restored(tmp_path
         s3.put_object(Bucket="bucket", Key=(other := "a/pybernetes-20200101T000000Z.tar.gz"))
         schedule = ("--backup-to=s3://bucket/a", "--backup-interval=1s", "--backup-keep=1")
         pybernetes(cluster, "up", *schedule, env=env)  # the supervisor has no AWS_* credentials
-        first = until(lambda: history.read(cluster.spec).scheduled_time)
-        until(lambda: history.read(cluster.spec).scheduled_time != first)
+        first = until(lambda: backup_history.read(cluster.spec).scheduled_time)
+        until(lambda: backup_history.read(cluster.spec).scheduled_time != first)
         cluster.down()
         keys = [each["Key"] for each in s3.list_objects_v2(Bucket="bucket")["Contents"]]
         keys.remove(other)
@@ -245,7 +245,7 @@ def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_
     destination = tmp_path / "backups"
     with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
         pybernetes(cluster, "up", f"--backup-to={destination}")
-        until(lambda: history.read(cluster.spec).scheduled_time)
+        until(lambda: backup_history.read(cluster.spec).scheduled_time)
         (first,) = destination.iterdir()
         run_dir.end([run_dir.locked_by(cluster.spec.run)], 0)
         cluster.up()
@@ -253,10 +253,10 @@ def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_
         shutil.rmtree(destination)
         destination.touch()
         pybernetes(cluster, "up", "--backup-interval=1s")
-        until(lambda: history.read(cluster.spec).failing)
+        until(lambda: backup_history.read(cluster.spec).failing)
         assert "FAILED: [Errno 17] File exists" in pybernetes(cluster, "status")
         destination.unlink()
-        until(lambda: not history.read(cluster.spec).failing)
+        until(lambda: not backup_history.read(cluster.spec).failing)
         assert (
             "File exists"
             in json.loads(pybernetes(cluster, "status", "--json"))["backup"]["failure"]

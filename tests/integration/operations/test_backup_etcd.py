@@ -10,7 +10,7 @@ import pytest
 from pybernetes.cluster.pki import issuer
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.rpc.channel import dial
-from pybernetes.operations.backup import etcd
+from pybernetes.operations.store import etcd
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue

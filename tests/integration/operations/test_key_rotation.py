@@ -15,11 +15,10 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.pki import phases, rotation_state
+from pybernetes.cluster.pki import phases, rotation_keys, rotation_state
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Unauthorized, Unavailable
-from pybernetes.operations.rotation import keys
 from tests.support import token_user
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.waiting import until
@@ -175,7 +174,7 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
         assert "no rotation is in progress" in rotate_error(cluster, "finish")
         spec = cluster.spec
         old = shutil.copy(cluster.kubeconfig, tmp_path / "old")
-        first = keys.begin(spec, rotation_state.with_files(spec), ("ca",))
+        first = rotation_keys.begin(spec, rotation_state.with_files(spec), ("ca",))
         rotation_state.save(spec, first)  # simulate a crash after only one of the files was written
         (spec.pki / "ca.key").write_text(first.files["ca.key"])
         run(PYBERNETES, "backup", archive, f"--data-dir={cluster.data_dir}")

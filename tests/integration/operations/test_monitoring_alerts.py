@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from pybernetes.component.tls import TlsFiles, client_ssl_context
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.testing.ports import free_port
 from tests.support import shop
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
@@ -320,7 +320,7 @@ def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> No
         until_empty(lambda: [each for each in firing if not broken.prometheus.query(each)])
     finally:
         for name in stopped:
-            faults.thaw(broken.cluster.spec, name)
+            service_faults.thaw(broken.cluster.spec, name)
 
 
 @pytest.mark.needs("kubectl", "prometheus")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.waiting import until
@@ -132,7 +132,7 @@ def test_state_metrics_require_the_role_and_survive_a_restart(
     family_names = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")]
     assert family_names == [family.name for table in TABLES for family in table.families]
 
-    faults.kill(populated_cluster.spec, "controller")
+    service_faults.kill(populated_cluster.spec, "controller")
     check_object_metrics(first_success(populated_cluster, reader))
 
     populated_cluster.kubectl("delete", "-n", "state", "resourcequota/quota")

@@ -25,7 +25,7 @@ from pybernetes.component.rpc import channel as rpc_channel
 from pybernetes.contracts.forgiven import CONNECTIONS_FAILED
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.testbed import accounts
 from pybernetes.transport.limits import Limits
@@ -361,11 +361,11 @@ class TestBroken:
 
     def test_an_unresponsive_component_is_listed_as_unchecked(self, broken, monkeypatch):
         monkeypatch.setattr(evidence, "TIMEOUT_S", 0.5)
-        faults.pause(broken.spec, "proxy")
+        service_faults.pause(broken.spec, "proxy")
         try:
             diagnosis = report("-n", shop.ANALYTICS)
         finally:
-            faults.resume(broken.spec, "proxy")
+            service_faults.resume(broken.spec, "proxy")
         assert "proxy" in [each["what"] for each in diagnosis["unchecked"]]
         assert findings_about(diagnosis, "quota")
 

@@ -13,7 +13,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import crashes
 from pybernetes.operations.chaos.report import format_table
 from pybernetes.operations.chaos.schedule import DISK, KILL, NODE_KINDS
-from pybernetes.operations.faults import SUPERVISOR
+from pybernetes.operations.faults.service_faults import SUPERVISOR
 from pybernetes.testing.robustness.__main__ import parse_seeds
 from tests.support.requirements import remedy, unmet
 

@@ -21,8 +21,8 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError, Gone
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.operations import status
 from pybernetes.operations.chaos.load import TIMEOUT_S, fetch
+from pybernetes.operations.inspection import status
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import MaintenanceStub
 

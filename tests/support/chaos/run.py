@@ -22,7 +22,6 @@ from pybernetes.component import fault_directory
 from pybernetes.contracts.node_faults import Kind
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Resource
-from pybernetes.operations import faults, node_faults
 from pybernetes.operations.chaos.injector import Injector
 from pybernetes.operations.chaos.load import session
 from pybernetes.operations.chaos.report import Outcome
@@ -36,6 +35,7 @@ from pybernetes.operations.chaos.schedule import (
     node_durations_s,
     schedule,
 )
+from pybernetes.operations.faults import node_faults, service_faults
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.local_cluster import LocalCluster
 from tests.support.loop_disk import loop_disk
@@ -86,7 +86,7 @@ class Plan:
     def command(self) -> tuple[str, ...]:
         """The command that runs `pybernetes`."""
         if not self.planted:
-            return faults.PYBERNETES
+            return service_faults.PYBERNETES
         return sys.executable, "-m", f"{__package__}.planted", ",".join(self.planted)
 
     @property
@@ -140,9 +140,9 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
         if plan.rootless_network:
             up += (f"--rootless-network={plan.rootless_network}",)
-        faults.run(*up, command=plan.command)
+        service_faults.run(*up, command=plan.command)
         spec = cluster.spec
-        stack.callback(faults.run, "down", data_dir_flag, "--purge")
+        stack.callback(service_faults.run, "down", data_dir_flag, "--purge")
         stack.callback(shutil.copytree, spec.logs, directory / "logs")
         if not asyncio.run(_drive(plan, spec, witness, result, echo)):
             raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
@@ -201,7 +201,7 @@ async def _drive(
 
 def _stages(plan: Plan, spec: ClusterSpec) -> list[tuple[list[Fault], str]]:
     """Divide the faults into equal periods; each but the last ends with a reboot."""
-    planned = schedule(plan.seed, plan.seconds, faults.targets(spec), plan.kinds)
+    planned = schedule(plan.seed, plan.seconds, service_faults.targets(spec), plan.kinds)
     if plan.node_kinds:
         durations_s = node_durations_s(*node_timeouts.timeouts_s(spec, {}))
         victims = Victims(nodes=NODES, durations_s=durations_s)
@@ -242,7 +242,7 @@ def _reboot(plan: Plan, spec: ClusterSpec, kind: str, history: History) -> Outco
     else:
         history.leftovers += _down(plan, spec, random.Random(f"down {plan.seed}"))
     ended_s = time.monotonic()
-    faults.run("up", data_dir_flag, f"--owner={os.getpid()}", command=plan.command)
+    service_faults.run("up", data_dir_flag, f"--owner={os.getpid()}", command=plan.command)
     return Outcome(Fault(0, kind, "and up"), started_s, ended_s, time.monotonic())
 
 
@@ -253,7 +253,7 @@ def _down(plan: Plan, spec: ClusterSpec, rng: random.Random) -> list[str]:
         for node, kind in zip(NODES, rng.sample([*Kind, None], len(NODES)), strict=True):
             if kind:
                 node_faults.inject(spec, kind, [node])
-    faults.run("down", f"--data-dir={spec.data_dir}", command=plan.command)
+    service_faults.run("down", f"--data-dir={spec.data_dir}", command=plan.command)
     remaining_faults = [fault.describe() for fault in fault_directory.read(spec.faults).faults]
     return [*traces(spec, links), *remaining_faults]
 

@@ -13,10 +13,10 @@ import dnslib
 
 from pybernetes.cluster import control
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import status
 from pybernetes.operations.chaos.load import fetch, repeat
 from pybernetes.operations.chaos.report import Outcome
 from pybernetes.operations.chaos.schedule import Fault
+from pybernetes.operations.inspection import status
 from pybernetes.uninterrupted import in_thread
 from tests.support.loop_disk import frozen
 from tests.support.waiting import eventually

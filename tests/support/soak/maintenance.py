@@ -11,7 +11,7 @@ import orjson
 
 from pybernetes.cluster import control
 from pybernetes.machinery.resource import Json
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from tests.support.custom_resources import DEFINITIONS
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.waiting import STALL_S, until
@@ -143,8 +143,8 @@ class Maintenance:
     def restart(self, name: str) -> None:
         """Kill a process, wait for its replacement, and check that nothing is lost."""
         spec = self._cluster.spec
-        killed = faults.kill(spec, name)
-        faults.resume(spec, name)
+        killed = service_faults.kill(spec, name)
+        service_faults.resume(spec, name)
 
         def is_ready() -> bool:
             processes = next(control.statuses(spec, STALL_S))["processes"]

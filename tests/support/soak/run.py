@@ -21,7 +21,7 @@ from pathlib import Path
 
 import orjson
 
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
 from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
@@ -174,7 +174,7 @@ class _Soak:
             for _ in range(SAMPLES_MIN):
                 self._perform({name: activity})
                 self._perform({"measure": partial(self._measure, name, meter.measure)})
-        victims = faults.targets(self._spec)
+        victims = service_faults.targets(self._spec)
         while victims:
             self._restart(victims.pop())
             if time.monotonic() - started_s < seconds * RESTARTS_SHARE:
@@ -220,7 +220,9 @@ class _Soak:
         def restart() -> None:
             self._maintenance.restart(name)
             pids = usage.pids(self._spec)
-            self._pids = pids if name == faults.SUPERVISOR else {**self._pids, name: pids[name]}
+            self._pids = (
+                pids if name == service_faults.SUPERVISOR else {**self._pids, name: pids[name]}
+            )
 
         self._perform({"planned restart": restart})
         self._echo(f"Restarted {name}.")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import faults
+from pybernetes.operations.faults import service_faults
 
 MEMORY = "memory MiB"
 DESCRIPTORS = "descriptors"
@@ -20,11 +20,11 @@ def pids(spec: ClusterSpec) -> dict[str, int]:
     return {
         name: (
             run_dir.locked_by(spec.run)
-            if name == faults.SUPERVISOR
+            if name == service_faults.SUPERVISOR
             else run_dir.pid_of(spec.run, name)
         )
         or 0
-        for name in faults.targets(spec)
+        for name in service_faults.targets(spec)
     }
 
 

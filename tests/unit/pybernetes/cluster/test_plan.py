@@ -12,7 +12,7 @@ from pybernetes.cluster.plan import (
     store_metrics_addresses,
 )
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.operations.joining import free_cidr
+from pybernetes.operations.nodes.joining import free_cidr
 
 
 @pytest.fixture

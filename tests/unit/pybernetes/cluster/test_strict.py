@@ -9,8 +9,8 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.cluster.validation import validate
 from pybernetes.operations.backup.takeover import restored_spec
-from pybernetes.operations.control_plane_files import WORKER_SETTINGS
-from pybernetes.operations.joining import node_settings
+from pybernetes.operations.machines.control_plane_files import WORKER_SETTINGS
+from pybernetes.operations.nodes.joining import node_settings
 
 ROOTLESS = ClusterSpec(Path("/data"), privileged=False)
 

@@ -1,8 +1,9 @@
 from pathlib import Path
 
+from pybernetes.cluster import backup_history
+from pybernetes.cluster.backup_history import History
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations.backup import history, replacing, retention
-from pybernetes.operations.backup.history import History
+from pybernetes.operations.backup import replacing, retention
 
 PREFIX = "pybernetes-m1-0123456789ab-"
 
@@ -30,10 +31,13 @@ def test_retention_keeps_the_new_archive_after_the_clock_was_set_back():
 def test_backup_is_due_one_interval_after_the_last_one_per_destination():
     spec = ClusterSpec(Path("/c"), backup_to="/b", backup_interval="1m")
     last = "1970-01-01T00:16:40Z"  # Unix time 1000
-    assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 1010) == 1060
-    assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 500) == 500
-    assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/other"), 1010) == 1010
-    assert history.due_s(spec, History(time=last), 1010) == 1010
+    assert backup_history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 1010) == 1060
+    assert backup_history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 500) == 500
+    assert (
+        backup_history.due_s(spec, History(scheduled_time=last, scheduled_to="/other"), 1010)
+        == 1010
+    )
+    assert backup_history.due_s(spec, History(time=last), 1010) == 1010
 
 
 def test_a_later_restore_of_an_older_backup_does_not_repeat_revisions():

@@ -11,13 +11,13 @@ from cryptography import x509
 
 from pybernetes.api.core_v1 import Node, Pod, Secret
 from pybernetes.cluster import plan
-from pybernetes.cluster.pki import issuer, phases, rotation_state
+from pybernetes.cluster.pki import issuer, phases, rotation_keys, rotation_state, sealing
 from pybernetes.cluster.pki.phases import State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import local_volumes, node_agents
 from pybernetes.machinery import timestamps
 from pybernetes.operations.machines import worker_certificates
-from pybernetes.operations.rotation import dependents, keys, sealing
+from pybernetes.operations.rotation import dependents
 from pybernetes.services.apiserver.auth.signing import Signer
 
 NOW = "2030-01-01T00:00:00Z"
@@ -35,7 +35,7 @@ def spec(tmp_path: Path) -> ClusterSpec:
 def rotation(spec: ClusterSpec) -> list[State]:
     """Return the state before a rotation, and its four phases."""
     states = [rotation_state.with_files(spec)]
-    states.append(keys.begin(spec, states[0], rotation_state.keys_of(spec)))
+    states.append(rotation_keys.begin(spec, states[0], rotation_state.keys_of(spec)))
     while states[-1].phase != phases.DONE:
         states.append(phases.advance(states[-1], NOW))
     return states

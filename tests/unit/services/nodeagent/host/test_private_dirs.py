@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.operations.purge import purge
+from pybernetes.operations.stop.purge import purge
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.host import private_dirs
 

@@ -9,11 +9,12 @@ import os
 from dataclasses import asdict, fields, replace
 from typing import Any
 
-from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
+
+from .spec import ClusterSpec
 
 FILE = "last-backup.json"
 

@@ -58,13 +58,14 @@ from pybernetes.cluster.validation import validate
 from pybernetes.component import code_version
 from pybernetes.primitives.dataclass import dataclass
 
-from . import external_etcd, resizing
-from .down import wait_until_stopped
-from .machines import local
+from ..machines import local
+from ..nodes import resizing
+from ..stop.down import wait_until_stopped
+from ..store import external_etcd
+from ..systemd import service as systemd
 from .preparation import prepare, save_backup_credentials
 from .readiness import wait_ready
 from .supervising import start_supervisor
-from .systemd import service as systemd
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,7 +184,7 @@ def _update_running_cluster(
     runs_old_code = launch.read(spec).code != code_version.running()
     must_resize = _resizes_nodes(spec, request.overrides)
     if must_resize:
-        from . import node_sizes  # slow to import, because it loads the API client
+        from ..nodes import node_sizes  # slow to import, because it loads the API client
 
     # All checks come first, so that a refused command changes nothing.
     if runs_old_code and not request.force:
@@ -229,7 +230,7 @@ def _resizes_nodes(spec: ClusterSpec, overrides: Mapping[str, Any]) -> bool:
 def _shrinks_nodes(spec: ClusterSpec, saved: ClusterSpec, overrides: Mapping[str, Any]) -> bool:
     if not _resizes_nodes(spec, overrides):
         return False
-    from . import node_sizes  # slow to import, because it loads the API client
+    from ..nodes import node_sizes  # slow to import, because it loads the API client
 
     return node_sizes.is_smaller(spec, saved)
 
@@ -263,7 +264,7 @@ def _changes_host_network(spec: ClusterSpec, saved: ClusterSpec) -> bool:
 def require_spare_member(spec: ClusterSpec) -> None:
     """Raise ClusterError if restarting this machine's services would cost the store's quorum."""
     if spec.machine and run_dir.pid_of(spec.run, "store-1"):
-        from .machines import quorum
+        from ..machines import quorum
 
         forks.check_in_fork(partial(quorum.require_spare_member, spec))
 
@@ -337,7 +338,7 @@ def _desired_spec(
     spec = platforms.adapted(spec)  # changes nothing on Linux
     preflight.check_flags(spec, overrides)
     if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:
-        from .backup import settings
+        from ..backup import settings
 
         settings.check(spec, overrides)
     return spec

@@ -19,7 +19,7 @@ from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.primitives.dataclass import dataclass
 
-from .images import runtime_of
+from .loading import runtime_of
 
 ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
 SHORT_ID_DIGITS = 12

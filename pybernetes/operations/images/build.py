@@ -33,7 +33,7 @@ from pybernetes.engine.images.store import StoredImage, UnpackingStore
 from pybernetes.engine.spec import Mode
 from pybernetes.primitives.dataclass import dataclass
 
-from . import images
+from . import loading
 from .build_isolation import enter_isolation
 from .build_sources import open_image_sources
 
@@ -99,14 +99,14 @@ def build_for_user(job: BuildJob) -> str:
 
 def build_for_cluster(job: BuildJob, spec: ClusterSpec) -> str:
     """Build an image for a cluster's nodes; return its ID. Raises BuildError and ClusterError."""
-    runtime = images.require_images(spec)
+    runtime = loading.require_images(spec)
     if runtime == "process":
         with _prepare_builder(job, spec) as builder:
             return asyncio.run(_build_into_cluster_store(builder))
     with temporary_build_directory() as directory:
         archive = directory / "image.tar"
         image_id = build_archive_for_load(job, spec, archive)
-        images.load_image(spec, str(archive), name="")
+        loading.load_image(spec, str(archive), name="")
     return image_id
 
 

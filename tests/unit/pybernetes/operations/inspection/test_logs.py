@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from pybernetes.operations.logs import batches
+from pybernetes.operations.inspection.logs import batches
 
 
 def test_logs_are_merged_by_time_and_a_traceback_stays_whole(tmp_path):

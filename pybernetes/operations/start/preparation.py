@@ -32,8 +32,8 @@ from pybernetes.cluster.plan import NETWORK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
 from pybernetes.component.rpc.transports import requested_pair
 
-from .backup import progress
-from .machines import local
+from ..backup import progress
+from ..machines import local
 
 TAKEOVER_GRACE_S = 3.0
 """How long the services of a previous supervisor may drain."""
@@ -169,7 +169,7 @@ def _choose_networks(
 def save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> None:
     """Store the credentials for scheduled backups, if this `up` has set --backup-to."""
     if "backup_to" in overrides:
-        from .backup import settings
+        from ..backup import settings
 
         settings.save_credentials(spec)
 

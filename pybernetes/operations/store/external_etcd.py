@@ -78,7 +78,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
 
     from pybernetes.component.trust import TlsFiles
 
-    from .backup import etcd, stores
+    from . import etcd, stores
 
     async def count_keys() -> int:
         tls = TlsFiles(*paths.values()) if paths else None

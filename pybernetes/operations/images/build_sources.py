@@ -17,7 +17,7 @@ from pybernetes.engine.images.built import open_user_images
 from pybernetes.engine.images.store import Store
 from pybernetes.services.nodeagent.core.images.sources import mirrors as parse_mirrors
 
-from . import images
+from . import loading
 
 
 def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSources:
@@ -26,14 +26,14 @@ def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageS
     sources = replace(sources, user=open_user_images())
     if spec is None:
         return sources
-    runtime = "docker" if data_dirs.is_in_docker(spec.data_dir) else images.runtime_of(spec)
+    runtime = "docker" if data_dirs.is_in_docker(spec.data_dir) else loading.runtime_of(spec)
     # Pybernetes' own runtime has an image store that can be read directly. Others must be asked.
     if runtime == "process":
         store = Store(spec.image_store)
         store.open()
         return replace(sources, cluster=store)
     if runtime in ("docker", "cri"):
-        return replace(sources, find_in_runtime=partial(images.find_in_runtime, spec, runtime))
+        return replace(sources, find_in_runtime=partial(loading.find_in_runtime, spec, runtime))
     return sources
 
 

@@ -19,7 +19,7 @@ from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.rules.pod_resources import CPU, MEMORY, Amounts, amounts, requested
 from pybernetes.services.nodeagent.core.node.report import memory_of
 
-from . import admin
+from .. import admin
 
 PODS_NAMED_MAX = 20
 """How many of a node's pods an error names, the largest first."""

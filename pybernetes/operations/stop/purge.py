@@ -7,8 +7,8 @@ from pybernetes.cluster import data_dirs, directory_lock, leftover_files, remain
 from pybernetes.cluster.spec import CLUSTERS, ClusterError, load
 from pybernetes.linux.removal import require_no_mounts
 
+from ..systemd import service as systemd
 from .down import may_have_cluster, stop, stop_without_spec
-from .systemd import service as systemd
 
 
 def purge(directory: Path, *, keeps_directory: bool = False) -> None:

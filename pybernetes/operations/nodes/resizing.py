@@ -61,7 +61,8 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
 async def _delete_from_api(spec: ClusterSpec, names: Sequence[str]) -> "list[PersistentVolume]":
     """Delete Nodes and their pods; return the PVs that this strands."""
-    from . import admin, stranded_volumes
+    from .. import admin
+    from . import stranded_volumes
 
     async with admin.connect(spec) as client:
         stranded = await stranded_volumes.read(client, names)

@@ -15,7 +15,8 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
-from .archive import Leases
+Leases = dict[int, int]
+"""The seconds that each lease has left, by ID."""
 
 ALL_KEYS = (b"\0", b"\0")
 """The start and end of the range that means every key in the etcd API."""

@@ -10,7 +10,7 @@ from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.pids import is_killed, wait_gone
 
-from .systemd import service as systemd
+from ..systemd import service as systemd
 
 STOP_TIMEOUT_S = 60
 

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from pybernetes.cluster.pki import rotation_state
-from pybernetes.cluster.pki.phases import State, blocks
+from . import rotation_state
+from .phases import State, blocks
 
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 12

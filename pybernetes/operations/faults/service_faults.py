@@ -20,7 +20,7 @@ from pybernetes.contracts.node_faults import Kind
 from pybernetes.linux.files import allocate
 from pybernetes.linux.pids import wait_gone
 
-from . import activity
+from .. import activity
 
 SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")

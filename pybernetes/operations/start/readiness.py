@@ -18,8 +18,8 @@ from pybernetes.cluster import (
 from pybernetes.cluster.log_file import last_line
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 
-from .down import stop
-from .machines import local
+from ..machines import local
+from ..stop.down import stop
 
 ATTEMPTS_MAX = 3
 """`up` gives up when a process has exited this many times, even if it was ready in between."""

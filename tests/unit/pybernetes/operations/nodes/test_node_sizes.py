@@ -3,7 +3,7 @@
 import msgspec
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.operations.node_sizes import shortages
+from pybernetes.operations.nodes.node_sizes import shortages
 from tests.support.builders import pod_tree
 
 GIB = 1 << 30

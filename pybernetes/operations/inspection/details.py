@@ -18,8 +18,8 @@ from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.tasks import TaskGroup
 
+from ..table import table
 from .status import RESPONSE_TIMEOUT_S
-from .table import table
 
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 

@@ -4,12 +4,13 @@ A phase is a `State`: the key and certificate files, with a serial number that g
 (see `cluster.pki.phases`). The functions block, so async callers run them in a thread.
 """
 
-from pybernetes.cluster.pki import certificates, issuer, phases, rotation_state
-from pybernetes.cluster.pki.phases import State
-from pybernetes.cluster.plan import CA_NAMES
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
+
+from ..plan import CA_NAMES
+from ..spec import ClusterError, ClusterSpec
+from . import certificates, issuer, phases, rotation_state
+from .phases import State
 
 
 def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:

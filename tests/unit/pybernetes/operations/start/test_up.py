@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.cluster import control, launch, plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.operations.readiness import ATTEMPTS_MAX, wait_ready
+from pybernetes.operations.start.readiness import ATTEMPTS_MAX, wait_ready
 
 
 def crash_loop(listener: socket.socket) -> None:

@@ -18,7 +18,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.logs import get_logger
 from pybernetes.tasks import TaskGroup
 
-from ..joining import NAMESPACE
+from ..nodes.joining import NAMESPACE
 
 NAME: Final = "pybernetes-rotation"
 """The Secret with the latest phase."""
@@ -61,7 +61,7 @@ async def _install(spec: ClusterSpec, secret: Secret) -> None:
     if published_serial == installed_serial:  # only a shortcut that avoids decryption
         return
     # Imported late, because they load the cryptography package.
-    from . import keys, sealing
+    from pybernetes.cluster.pki import rotation_keys, sealing
 
     sealed = b64decode(secret.data.get(SEALED, ""))
     state = sealing.unseal(sealed, (spec.pki / "ca.key").read_text())
@@ -69,5 +69,5 @@ async def _install(spec: ClusterSpec, secret: Secret) -> None:
         log.error("ignoring a Secret that was not sealed with this cluster's CA key", secret=NAME)
         return
     latest_spec = load(spec.data_dir) or spec
-    state = await asyncio.to_thread(keys.install, latest_spec, state)
+    state = await asyncio.to_thread(rotation_keys.install, latest_spec, state)
     log.info("keys installed", phase=state.phase, serial=state.serial)

@@ -25,10 +25,10 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.transports import VARIABLE as TRANSPORT_VARIABLE
 from pybernetes.linux.process_title import set_process_title
 
-from .systemd import service as systemd
+from ..systemd import service as systemd
 
 if TYPE_CHECKING:
-    from .backup.schedule import Schedule
+    from ..backup.schedule import Schedule
 
 
 def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
@@ -55,7 +55,7 @@ def _supervise_detached(spec: ClusterSpec, sockets: list[socket.socket], owner: 
     os.chdir(spec.data_dir)
     if spec.privileged or os.geteuid() == 0:
         return supervise(spec, sockets, owner)
-    from .systemd import scope  # a systemd scope gives a rootless cluster its own cgroup
+    from ..systemd import scope  # a systemd scope gives a rootless cluster its own cgroup
 
     return supervise(spec, sockets, owner, scope.enter(spec.data_dir))
 
@@ -94,6 +94,6 @@ def supervise(
 
 
 def _new_backup_schedule() -> "Schedule":
-    from .backup.schedule import Schedule
+    from ..backup.schedule import Schedule
 
     return Schedule()

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.cluster.leftover_files import PURGED
-from pybernetes.operations.purge import clear_deleted_cluster
+from pybernetes.operations.stop.purge import clear_deleted_cluster
 
 pytestmark = pytest.mark.invariant
 

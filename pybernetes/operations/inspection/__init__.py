@@ -1,0 +1,1 @@
+"""`pybernetes status` and `pybernetes logs`: what a cluster's processes are doing."""

@@ -1,0 +1,1 @@
+"""`pybernetes down`: stops a cluster (`down`), and deletes its data directory (`purge`)."""

@@ -1,0 +1,1 @@
+"""Reaches a cluster's store, or the external etcd in its place, without the API server."""
