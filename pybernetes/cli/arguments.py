@@ -1,10 +1,6 @@
 """Shared code of the commands: registration, flag types and cluster selection.
 
 `--help` imports every command's module, so commands import their slow dependencies on demand.
-
-Each cluster has a data directory; `data_dirs.home()` is the default cluster's. A cluster counts as
-running if its supervisor process holds the lock (`run_dir.locked_by`), or if any of its services
-is still alive (`run_dir.running_pids`).
 """
 
 import argparse
@@ -237,7 +233,7 @@ def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
 
 
 def running_cluster(arguments: argparse.Namespace) -> ClusterSpec:
-    """Return the selected cluster if it is up. Raises ClusterError."""
+    """Return the selected cluster if its supervisor or any service runs. Raises ClusterError."""
     spec = existing_cluster(arguments)
     if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):
         raise NotRunningError(

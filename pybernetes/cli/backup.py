@@ -46,9 +46,8 @@ def _backup(arguments: argparse.Namespace) -> int:
     target = destinations.destination(location, spec.data_dir)
     is_named_by_user = name in requested
     replacement_note = saving.check_replaceable(target, name) if is_named_by_user else ""
-    # A store member on this machine (`spec.stores` counts them) is read from its files if it does
-    # not run: the cluster is down, or was restored without this machine (`fenced_by`). Otherwise
-    # `state` is None, and `save` reads the running store.
+    # A store member on this machine is read from its files if it does not run: the cluster is down,
+    # or this machine is fenced.
     is_offline = spec.stores and (saving.is_down(spec) or spec.fenced_by)
     state = saving.read_offline(spec).state if is_offline else None
     saved = saving.save(spec, target, name, state)

@@ -65,7 +65,7 @@ def add_command(commands: Commands) -> None:
 def _build(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.images.build import build_for_cluster, build_for_user
 
-    spec = selected_or_none(arguments)  # the selected or default cluster, if there is one
+    spec = selected_or_none(arguments)
     archive = archive_path(arguments)
     if archive:
         build_into_archive(arguments, spec, archive)

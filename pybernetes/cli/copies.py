@@ -1,7 +1,4 @@
-"""`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods.
-
-`activity.doing` sets the progress text that the user sees meanwhile.
-"""
+"""`pybernetes up --from`: starts a copy of a saved cluster, and waits for its pods."""
 
 import argparse
 import asyncio
@@ -68,7 +65,7 @@ def _unpack_in_child(
         from pybernetes.operations.backup import copying, parts
 
         parent_end.close()
-        parts.end_with_parent(child_end.fileno())  # kills this child if the parent dies
+        parts.end_with_parent(child_end.fileno())
         try:
             pods_or_error: object
             pods_or_error, reservations = copying.create(directory, name, overrides, location)
@@ -87,8 +84,8 @@ def _unpack_in_child(
         pid = forks.fork(unpack_and_report)
     try:
         with parent_end, parent_end.makefile("rb") as reader:
-            # While the child unpacks, import the cluster's programs. The supervisor, which runs
-            # them, is later forked from this process, and so finds them already imported.
+            # While the child unpacks, import the cluster's programs. The supervisor is later forked
+            # from this process, and so finds them already imported.
             gc.disable()  # as the supervisor does
             for program in programs.MODULES:
                 programs.load(program)

@@ -26,8 +26,8 @@ def _address(text: str) -> tuple[str, int]:
 def _doctor(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.doctor.report import run
 
-    # A cluster that the user names must exist. If none is named and there is no default cluster
-    # (`load` returns None), only the host is checked.
+    # A cluster that the user names must exist. If none is named and there is no default cluster,
+    # only the host is checked.
     is_named = arguments.name is not None or arguments.data_dir is not None
     spec = existing_cluster(arguments) if is_named or load(data_dir(arguments)) else None
     return run(spec, arguments.outside, as_json=arguments.json)

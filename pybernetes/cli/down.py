@@ -98,13 +98,10 @@ def _down_with_spec(arguments: argparse.Namespace) -> None:
     was_running = run_dir.locked_by(spec.run) is not None
     stop(spec, remove_pods=arguments.purge)
     if arguments.purge:
-        # `spec.machine` is set only in a multi-machine cluster. The file REMOVED shows that this
-        # machine has already left it.
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         activity.doing("deleting the data directory")
-        # A rootless cluster's files may belong to subordinate user IDs that the user can no longer
-        # use. If so, `lost_access` describes that, and is shown if the deletion fails.
+        # This explains it if the deletion fails.
         lost_access = subordinate_data.restriction(spec)
         try:
             purge(spec.data_dir)

@@ -1,8 +1,6 @@
 """The command `pybernetes explore`, which tests an operator by injecting faults.
 
-A scenario is a series of changes to a cluster. It first runs undisturbed, and then once for each
-plan: a single fault, such as killing the operator at a certain point. A finding is a bug that a
-plan has revealed. The engine is in `pybernetes/testbed/explore/`.
+`pybernetes.testbed.explore` does the work, and `pybernetes.testbed` defines its words.
 """
 
 import argparse
@@ -190,7 +188,6 @@ def _run_exploration(arguments: argparse.Namespace) -> "Report":
     # `arguments.words` is the unparsed command line.
     command = _operator_command(arguments.words, arguments.operator)
     scenario = directory.scenario_of(Path(arguments.scenario), is_deployed="deploy" in arguments)
-    # RELEASE names the settings `kubernetes_version` and `feature_gates`.
     settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
     if arguments.nodes != 1:
         settings["nodes"] = arguments.nodes

@@ -1,8 +1,4 @@
-"""The command `pybernetes images`, which lists, removes and prunes stored images.
-
-There are two image stores. A cluster with the process runtime has its own, and the "user" store
-holds the images that were built without a cluster. Stores may share a directory of layers.
-"""
+"""The command `pybernetes images`, which lists, removes and prunes stored images."""
 
 import argparse
 import sys
@@ -64,7 +60,7 @@ def _list(arguments: argparse.Namespace) -> int:
             f" {_format_size(space.build_cache_bytes)} more for the build cache",
             file=sys.stderr,
         )
-    if stores.cluster_note:  # says why the cluster's images are not listed
+    if stores.cluster_note:
         print(f"Note: {stores.cluster_note}.", file=sys.stderr)
     if stores.user:
         print_user_images(stores.user, with_header=stores.cluster is None)
@@ -121,7 +117,6 @@ def _prune(arguments: argparse.Namespace) -> int:
 
     spec = existing_cluster(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
-    # Unused images without a name always go. `with_names` also removes those that have one.
     freed_bytes = prune_images(spec, with_names=arguments.all)
     print(f"Freed {_format_size(freed_bytes)}")
     return 0

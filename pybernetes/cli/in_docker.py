@@ -1,8 +1,7 @@
 """Runs each command of `pybernetes` for a cluster in Docker, or refuses it.
 
-`up --in-docker` puts a whole cluster into one container, and a forwarder process relays its ports
-to the host. `main` sends the commands for such a cluster here. Most are run again inside the
-container, with files copied in or out.
+`main` sends the commands for such a cluster here. Most are run again inside the container, with
+files copied in or out.
 """
 
 import argparse
@@ -70,8 +69,8 @@ def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
             return 0
         if command_name not in HANDLERS:
             raise ClusterError(f"`{command_name}` is not supported for a cluster in Docker")
-        engine.require()  # raises if Docker is unusable
-        inner_argv = without_selection(argv)  # drops --name and --data-dir
+        engine.require()
+        inner_argv = without_selection(argv)
         return HANDLERS[command_name](container, arguments, inner_argv) or 0
     except Failed as failure:  # a command in the container failed, and has printed why
         return failure.code
@@ -221,8 +220,7 @@ def _copy_into_container(container: Container, source: str) -> Iterator[str]:
         if not path.is_file():
             _write_archive(source, archive)
         archive.seek(0)
-        # The copy of /a/b is HOST_FILES/a/b. `write` adds that prefix itself, and `temporary`
-        # deletes the copy after the block.
+        # The copy of /a/b is HOST_FILES/a/b. `write` adds that prefix itself.
         with container.temporary(HOST_FILES + str(path)) as copy:
             container.write(str(path), archive)
             yield copy

@@ -1,8 +1,7 @@
 """`up` and `restore` of a cluster that runs in one Docker container (`up --in-docker`).
 
-Both start the container and run the same command inside it. Then they start the forwarder, a
-process on the host that relays the cluster's ports and keeps a copy of its spec and kubeconfig.
-`data_dirs.mirrored` reads that copy of the spec, here called `saved`; it is None for a new cluster.
+Both start the container and run the same command inside it. Then they start the forwarder. `saved`
+is the host's copy of the spec, or None for a new cluster.
 """
 
 import argparse
@@ -109,10 +108,10 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     directory = container.directory
     overrides = given_fields(arguments)
     saved = data_dirs.mirrored(directory)
-    # Validate before the slow image build. A dual-stack --service-cidr is split into two fields.
+    # Validate before the slow image build.
     fields = with_split_ranges(overrides | FIXED_SETTINGS)
     validate(replace(saved or ClusterSpec(directory), **fields))
-    engine.require()  # fails unless Docker is usable
+    engine.require()
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(
             f"Docker has no volume {container.name}, which held this cluster's data; switch to its"
@@ -121,8 +120,8 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     if arguments.base_image is not None:
         container = replace(container, base_image=arguments.base_image)
     image_name = image.ensure(container.base_image)
-    container.save()  # writes the container's settings to the data directory
-    container.replace(image_name)  # creates the container, unless it exists with this image
+    container.save()
+    container.replace(image_name)
     if saved is None:
         container.stop()  # an interrupted attempt may have left it running
         overrides.setdefault("context", data_dirs.context_of(directory))
@@ -261,7 +260,7 @@ def _ensure_forwarder(container: Container, *, must_restart: bool) -> ClusterSpe
         _start_forwarder(container)
     spec = data_dirs.mirrored(directory)
     assert spec is not None
-    if spec.api_port in ports.moved(directory):  # the forwarder had to take another host port
+    if spec.api_port in ports.moved(directory):
         raise _port_in_use("--api-port", spec.api_port)
     return spec
 

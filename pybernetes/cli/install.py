@@ -1,6 +1,6 @@
 """The command `pybernetes install`, which turns an existing cluster into a systemd service.
 
-If the cluster is running, its supervisor (the parent of its services) restarts under systemd.
+If the cluster is running, its supervisor restarts under systemd.
 """
 
 import argparse
@@ -45,26 +45,26 @@ def require_systemd(command: str) -> None:
 
 def _install(arguments: argparse.Namespace) -> int:
     require_systemd("install")
-    service.require_root_only(data_dir(arguments))  # no other user may be able to write to it
+    service.require_root_only(data_dir(arguments))
     spec = existing_cluster(arguments)
     directory = spec.data_dir
-    launch_record = launch.read(spec)  # how the cluster was last started
+    launch_record = launch.read(spec)
     if (directory / "cluster.json").stat().st_uid != 0:
         raise ClusterError(f"{directory} is another user's cluster; the service would run as root")
     if launch_record.living_owner is not None:
         raise ClusterError(f"this cluster stops with process {launch_record.owner} (`up --owner`)")
-    local.require_member(spec)  # refuses a machine that is still joining, or has been removed
+    local.require_member(spec)
     unit_file = service.find(directory) or _new_unit_path(spec)
     unit.format_unit(sys.executable, directory)  # validate before writing any files
     if not arguments.force:
-        # The store (etcd) must keep its quorum while this machine's member restarts.
+        # This machine's store member will restart.
         require_spare_member(spec)
     if unsafe := service.writable_by_others(Path(sys.executable).parent):
         text = f"another user can write to {unsafe}, and so replace {sys.executable}"
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
 
     # The service must get the environment with which the cluster runs.
-    supervisor_pid = run_dir.locked_by(spec.run)  # None if no supervisor is running
+    supervisor_pid = run_dir.locked_by(spec.run)
     supervisor_environ = {}
     if supervisor_pid is not None:
         launch.refuse_other_settings(spec, os.environ)

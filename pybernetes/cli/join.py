@@ -81,8 +81,8 @@ def _join(arguments: argparse.Namespace) -> int:
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
     overrides = given_values(arguments, SPEC_FIELDS)
-    # If the cluster is installed as a service, let systemd manage its supervisor (the process that
-    # runs this machine's services), because a rejoin may kill the supervisor.
+    # If the cluster is installed, let systemd manage its supervisor, because a rejoin may kill
+    # that.
     systemd.before_up(directory, owner=None)
     clear_deleted_cluster(directory)
     with directory_lock.held(directory):
@@ -182,8 +182,7 @@ def _spec_to_register(
             api_address=address,
             ports=saved.ports if saved else {},
         )
-    # `stores` is the number of members of the store (our etcd) on this machine. If the cluster has
-    # an external etcd, its reply to the registration sets that to 0.
+    # If the cluster has an external etcd, its reply to the registration sets `stores` to 0.
     spec = replace(base, **overrides, worker=is_worker, stores=0 if is_worker else 1)
     validate(spec)
     preflight.check_flags(spec, overrides)

@@ -1,4 +1,4 @@
-"""The command `pybernetes kind`, which accepts the command line of kind (Kubernetes in Docker).
+"""The command `pybernetes kind`, which accepts the command line of kind.
 
 Scripts that were written for kind can thus manage Pybernetes clusters. As with kind, results go to
 stdout, messages go to stderr, and errors exit with 1.
@@ -77,7 +77,6 @@ def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
     arguments = parse(argv or ["--help"])
     try:
-        # With PYBERNETES_KIND_SUDO=true, `sudo.run` repeats the command as root.
         if arguments.command is _load_images and sudo.is_needed():
             return _load_images_with_sudo(arguments)
         if arguments.command is not _print_version and sudo.is_needed():

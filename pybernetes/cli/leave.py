@@ -29,8 +29,8 @@ def _leave(arguments: argparse.Namespace) -> int:
         if is_member:
             run_async(leave.announce(spec, has_stopped=has_stopped))
 
-    # The first announcement removes this machine's member of the store (our etcd), while that
-    # member can still vote. The second deletes the machine's Nodes, once their pods are gone.
+    # The first announcement removes this machine's store member, while that member can still vote.
+    # The second deletes the machine's Nodes, once their pods are gone.
     announce(has_stopped=False)
     stop(spec, remove_pods=True)
     announce(has_stopped=True)

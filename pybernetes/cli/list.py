@@ -46,8 +46,8 @@ def _list(arguments: argparse.Namespace) -> int:
 def _state_of(cluster: data_dirs.Found) -> str:
     """Return `up`, `down`, `damaged`, `orphaned` or `unsupervised`.
 
-    The supervisor is the process that starts and watches a cluster's services. The cluster is
-    unsupervised if that process is dead while the services, or their Docker container, still run.
+    A cluster is unsupervised if its supervisor is dead while the services, or their Docker
+    container, still run.
     """
     if cluster.supervisor or not data_dirs.is_in_docker(cluster.directory):
         return cluster.state

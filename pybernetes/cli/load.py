@@ -48,7 +48,5 @@ def warn_of_image_store(spec: ClusterSpec) -> None:
     from pybernetes.operations.doctor import pasting
 
     for problem in file_systems.store_problems(spec):
-        # Make the commands in the warning ready to paste: add the flag that selects this cluster,
-        # and sudo or the program's path if needed.
         warning = hints.for_cluster(f"Warning: {problem.restriction}", spec.data_dir)
         print(pasting.with_program(warning), file=sys.stderr)

@@ -71,7 +71,6 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
         )
     width = max(map(len, names))
     is_terminal = sys.stdout.isatty()
-    # The first batch has the existing lines, and each later batch has the lines added since.
     with closing(logs.batches(directory, service, tail, follow=follow)) as batches:
         for lines in batches:
             for line in lines:

@@ -95,7 +95,6 @@ def main(argv: Sequence[str] | None = None) -> int:
         return code
     except (ClusterError, UnicodeError) as error:
         message = str(error)
-        # Add this cluster's flag to any commands that the message suggests.
         with suppress(ClusterError):  # `data_dir` raises it if --name is invalid
             if "data_dir" in arguments:
                 message = hints.for_cluster(message, data_dir(arguments))

@@ -50,7 +50,7 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     apiserver = plan.scrape_targets(spec)[0]
     files = configuration.files(path, apiserver, port, cluster_flag)
     directory = Directory(path)
-    directory.check([*files, CA, TOKEN])  # refuses to overwrite the user's own files
+    directory.check([*files, CA, TOKEN])
     try:
         token, expiry = asyncio.run(account.issue_token(spec.kubeconfig))
     except (ApiError, KubeconfigError) as error:

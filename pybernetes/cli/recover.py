@@ -20,4 +20,4 @@ def _recover(arguments: argparse.Namespace) -> int:
     spec = recovering.recover(
         require_control_plane(existing_cluster(arguments)), is_confirmed=arguments.yes
     )
-    exec_up(spec, arguments.timeout)  # replaces this process with `pybernetes up`; never returns
+    exec_up(spec, arguments.timeout)

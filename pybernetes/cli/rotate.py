@@ -56,7 +56,7 @@ def _start(arguments: argparse.Namespace) -> int:
 
     spec = _rotatable_cluster(arguments)
     requested_keys = tuple(key for key in ROTATABLE_KEYS if key in (arguments.only or ()))
-    # `keys_of` returns the keys that this cluster can rotate. Only store-ca can be missing.
+    # Only store-ca can be missing.
     if not set(requested_keys) <= set(rotation_state.keys_of(spec)):
         raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
 
@@ -79,7 +79,6 @@ def _start(arguments: argparse.Namespace) -> int:
                 names = format_names(secret_names, dependents.NAMES_MAX)
                 secrets_clause = f", or were copied from the Secrets {names}"
             print(f"- Replace tokens that came from `kubectl create token`{secrets_clause}.")
-        # `for_cluster` adds the flag that selects this cluster to the quoted command.
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0
 

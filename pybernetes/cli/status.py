@@ -45,7 +45,7 @@ def _status(arguments: argparse.Namespace) -> int:
         print("The cluster is down.")
         if hint := running_clusters_hint(arguments, ["status"]):
             print(hint.lstrip(), file=sys.stderr)
-        local.require_member(spec)  # raises the reason, if this machine may not start
+        local.require_member(spec)
         return 1
     faults = status.describe_faults(spec)
     is_unready = bool(faults or control.unready(spec, cluster_status))
@@ -62,7 +62,7 @@ def _status(arguments: argparse.Namespace) -> int:
         from pybernetes.operations.inspection import details
 
         verbose_reports = details.observe(require_control_plane(spec))
-    if spec.machine:  # this is one machine of a cluster that can have several
+    if spec.machine:
         from pybernetes.operations.machines import listing
 
         machine_listing = run_async(listing.observe(spec))
@@ -97,7 +97,6 @@ def _status(arguments: argparse.Namespace) -> int:
     lines += status.format_urls(urls)
     if machine_listing:
         lines += ["", *listing.lines(machine_listing)]
-    # `for_cluster` makes the commands that the text suggests select this cluster.
     print(hints.for_cluster("\n".join(lines), spec.data_dir))
     if arguments.verbose:
         print(details.format_details(verbose_reports))

@@ -1,7 +1,6 @@
 """The command `pybernetes supervise`, which runs a cluster's supervisor in the foreground.
 
-The supervisor is the process that starts and watches the cluster's components. With --systemd, the
-command takes the cluster over from a supervisor that is already running.
+With --systemd, the command takes the cluster over from a supervisor that is already running.
 """
 
 import argparse
@@ -28,9 +27,7 @@ def add_command(commands: Commands) -> None:
 def _supervise(arguments: argparse.Namespace) -> int:
     if arguments.systemd:
         try:
-            # Wait for the data directory's lock, and load the saved environment variables.
             service.enter(data_dir(arguments))
-            # Refuse to start on a machine that is not a full member of its cluster.
             local.require_member(existing_cluster(arguments))
         except ClusterError as error:
             print(hints.for_cluster(f"pybernetes: {error}", data_dir(arguments)), file=sys.stderr)
@@ -42,14 +39,12 @@ def _supervise(arguments: argparse.Namespace) -> int:
     if (supervisor_pid := run_dir.locked_by(saved.run)) is not None:
         if not arguments.systemd:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
-        # Save the old supervisor's settings for this one.
         launch.hand_over(saved, supervisor_pid)
         # Kill it without a grace period, because SIGTERM would make it stop the pods.
         run_dir.end([supervisor_pid], grace_s=0)
-    # Choose the cluster's address ranges and ports, which the returned sockets reserve.
     spec, sockets = prepare(spec=saved, saved=saved, overrides={})
     sockets = [control.listen(spec), *sockets]
     os.chdir(spec.data_dir)
     if arguments.systemd:
-        programs.write_to(spec.logs / "supervisor.log")  # redirects stdout and stderr
+        programs.write_to(spec.logs / "supervisor.log")
     return supervise(spec, sockets)

@@ -71,7 +71,7 @@ def _create(arguments: argparse.Namespace) -> int:
     role = tokens.CONTROL_PLANE if arguments.control_plane else tokens.WORKER
     token = _run_as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
     print(token)
-    # This machine's address for `pybernetes join`, without the port if that is the default.
+    # `pybernetes join` needs no port if that is the default.
     server = local.own_server(spec).removesuffix(f":{ports.MACHINES_PORT}")
     command = f"pybernetes join {server} --token {token}"
     flag = " --control-plane" if arguments.control_plane else ""

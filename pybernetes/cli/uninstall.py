@@ -28,13 +28,12 @@ def _uninstall(arguments: argparse.Namespace) -> int:
         return 0
     service.require_root_only(directory)
     directory_lock.acquire(directory)  # keeps the service from starting again
-    supervisor = run_dir.locked_by(directory / "run")  # its PID, or None
+    supervisor = run_dir.locked_by(directory / "run")
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     # The new supervisor inherits the service's variables, unless the user has set them too.
     os.environ.update({**service.saved_environment(directory), **os.environ})
     if is_up and not arguments.force:
-        # The cluster's processes will restart, so the store must keep its quorum without this
-        # machine.
+        # This machine's store member will restart.
         require_spare_member(existing_cluster(arguments))
     if supervisor is not None:
         # This sends SIGKILL at once, because SIGTERM would make the supervisor stop the pods.

@@ -143,7 +143,7 @@ def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
             value = values.setdefault(name, implied)
             if value != implied:
                 raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
-    return with_split_ranges(values)  # a dual-stack --service-cidr becomes two fields
+    return with_split_ranges(values)
 
 
 def _up(arguments: argparse.Namespace) -> int:
@@ -205,7 +205,6 @@ def _print_warnings(spec: ClusterSpec, old_spec: ClusterSpec | None, directory: 
 
         warn_about_missing_images(spec, old_spec.images)
     for note in startup.notes(spec):
-        # Make the note's commands ready to paste: add the cluster's flag, and sudo or a path.
         print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations.nodes import node_sizes

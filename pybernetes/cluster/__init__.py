@@ -3,6 +3,9 @@
 `pybernetes up` saves a spec, `plan` derives the processes from it, and `supervisor` runs them. Read
 those three modules first. The procedures that use this package are in `pybernetes/operations/`.
 
+A *service* is a program that the supervisor runs. The *run directory*, `spec.run`, has the files of
+a running cluster. The *holder* keeps a rootless cluster's namespaces; see `rootless`.
+
 What a cluster is:
     spec, validation                  the content of cluster.json, and its rules
     spec_changes                      what the flags of `up` change in a saved spec

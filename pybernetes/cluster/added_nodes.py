@@ -1,9 +1,9 @@
 """The autoscaler's provider of real nodes: marker files say which node agents should run.
 
-A real node, unlike a simulated one, has a node agent (the kubelet) on this machine. The first
-`minimum` nodes always run, and have no markers. For any other, a file `node-N` asks for an agent.
-Renaming the file to `node-N.removed` stops the agent. The renamed file stays until nothing of the
-node is left, so that a removal can resume after a crash.
+A real node, unlike a simulated one, has a node agent on this machine. The first `minimum` nodes
+always run, and have no markers. For any other, a file `node-N` asks for an agent. Renaming the file
+to `node-N.removed` stops the agent. The renamed file stays until nothing of the node is left, so
+that a removal can resume after a crash.
 """
 
 import asyncio
@@ -77,7 +77,6 @@ class Supervised:
         await asyncio.to_thread(self._block_until_stopped, names)
 
     def _block_until_stopped(self, names: Collection[str]) -> None:
-        # The supervisor streams status updates, each with a list of its processes.
         for status in control.statuses(self._spec, STOP_TIMEOUT_S):
             if status["stopping"]:
                 break
@@ -192,8 +191,7 @@ class RealNodes:
             await cleanup(config, cluster_clock())
             await in_thread(container_files.remove, config.data_dir)
         await in_thread(fault_requests.forget_nodes, spec, [name])
-        run_dir.forget(spec.run, name)  # deletes the pid file that a killed supervisor leaves
-        # In a rootless cluster, a separate process named NETWORK holds the network.
+        run_dir.forget(spec.run, name)  # a killed supervisor leaves the pid file
         if run_dir.pid_of(spec.run, NETWORK):
             _, _, prefix_length = spec.pod_cidr.partition("/")
             address = f"{config.node_ip}/{prefix_length}"

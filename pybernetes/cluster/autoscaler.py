@@ -25,8 +25,7 @@ def main() -> int:
     spec = load(Path.cwd())
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
-    # `Supervised` starts and stops node agents through the cluster's supervisor process. `start`
-    # supplies the remaining arguments of `providers`.
+    # `start` supplies the remaining arguments of `providers`.
     make_providers = partial(providers, spec, Supervised(spec))
     return run("pybernetes-autoscaler", Config, partial(start, make_providers))
 

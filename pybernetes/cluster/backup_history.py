@@ -53,7 +53,7 @@ def read(spec: ClusterSpec) -> History:
 
 def update(spec: ClusterSpec, **changes: Any) -> None:
     """Change fields of the history. Raises OSError."""
-    # The cluster's directory for runtime files, `spec.run`, serves as the lock.
+    # The run directory serves as the lock.
     spec.run.mkdir(exist_ok=True, mode=0o700)
     lock = os.open(spec.run, os.O_RDONLY)
     try:

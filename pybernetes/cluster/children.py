@@ -56,7 +56,7 @@ class Child(Supervised):
     """
 
     plan: Process
-    """How to run the process. `plan.after` names a process that must be ready first, or is ""."""
+    """How to run the process."""
     state: str = "starting"
     """starting, ready, waiting (for a start or restart) or stopped."""
     pid: int = 0

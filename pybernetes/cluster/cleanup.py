@@ -3,8 +3,7 @@
 Each of these programs is run once more, with a flag that makes it clean up and exit. That needs the
 cluster's files, and lets the pods stop gracefully. `remains` then kills and removes what is left.
 
-The supervisor, the parent of a cluster's processes, normally does this when the cluster stops.
-`spec.run` is the directory with the pid files of those processes.
+The supervisor normally does this when the cluster stops.
 """
 
 from collections.abc import Callable, Iterable

@@ -1,7 +1,7 @@
 """The control socket, on which a supervisor reports to `pybernetes up` and `status`.
 
-The supervisor is the process that starts and restarts a cluster's services. It calls `listen`, and
-sends its clients a line of JSON for each new status. Clients read these with `statuses`.
+The supervisor calls `listen`, and sends its clients a line of JSON for each new status. Clients
+read these with `statuses`.
 """
 
 import errno
@@ -52,8 +52,8 @@ def listen(spec: ClusterSpec) -> socket.socket:
 def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
     """Return a context manager that gives the address of the control socket.
 
-    Normally that is an abstract Unix socket. A host that is `is_loopback_only` (it has only
-    127.0.0.1, like macOS) has no abstract sockets either, so a socket file is used there.
+    Normally that is an abstract Unix socket. A host that is `is_loopback_only` has no abstract
+    sockets either, so a socket file is used there.
     """
     if spec.is_loopback_only:
         return socket_address(spec.run / SOCKET)
@@ -63,7 +63,6 @@ def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
 def _remove_stale(spec: ClusterSpec) -> None:
     """Delete the socket file that a dead supervisor has left behind."""
     with socket.socket(socket.AF_UNIX) as probe, _address(spec) as address:
-        # A living supervisor holds the lock of the run directory, `spec.run`.
         if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.locked_by(spec.run):
             os.unlink(address)
 
@@ -152,6 +151,6 @@ def unready(spec: ClusterSpec, status: Status) -> list[str]:
     settled_nodes = {*status["nodes_ready"], *cut_off}
     unready_nodes = [f"{node} to be Ready" for node in wanted_nodes if node not in settled_nodes]
     agents = [process["name"] for process in processes if process["name"].startswith("node-")]
-    # With the autoscaler (`max_nodes`), further node agents are expected.
+    # With the autoscaler, further node agents are expected.
     surplus = [] if spec.max_nodes else [node for node in agents if node not in wanted_nodes]
     return [*unready_processes, *unready_nodes, *(f"{node} to stop" for node in surplus)]

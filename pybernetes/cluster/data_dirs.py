@@ -1,8 +1,6 @@
 """Finds clusters' data directories: one per cluster, by default under ~/.pybernetes.
 
-A data directory has the cluster's spec in cluster.json, which `load` reads, and pid files in
-`run/`. The supervisor is the process that runs a cluster's services. "Home directory" here means
-~/.pybernetes or its replacement, not the user's home.
+"Home directory" here means ~/.pybernetes or its replacement, not the user's home.
 """
 
 import hashlib

@@ -3,10 +3,6 @@
 `up`, `build`, `load` and `doctor` share this check. It finds a directory's faults, keeps those that
 matter for the way in which containers run, and looks for a directory that has none of them.
 
-A fault is something that a file system denies, such as chown. A container is traced if it runs
-without namespaces, under a tracer that redirects its paths and records the owners of its files.
-The tracer keeps those records in extended attributes; `Fault.NO_RECORDS` means that there are none.
-
 An image store is either in a cluster's data directory, or shared between clusters. The user selects
 it with the environment variable PYBERNETES_IMAGE_STORE (`location.VARIABLE`).
 

@@ -1,9 +1,8 @@
 """Checks the host for namespaces, routing, subordinate IDs, cgroups and lingering, as this user.
 
-A check changes nothing. It returns a Restriction, which has a cause and a fix, or None if all is
-well. Subordinate IDs (/etc/subuid) let rootless containers have several users. Lingering lets a
-user's processes outlive the login. Where namespaces are forbidden, a tracer stands in for them: it
-intercepts a container's system calls.
+A check changes nothing. It returns a `Restriction`, or None if all is well. Subordinate IDs let
+rootless containers have several users, and lingering lets a user's processes outlive the login.
+Where namespaces are forbidden, the tracer stands in for them.
 """
 
 import os
@@ -90,7 +89,6 @@ def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
     supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
-    # `LIFTABLE` has the causes that a command can fix.
     lacks_namespaces = lacks_profile or recorded_network_failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)
@@ -105,8 +103,7 @@ def has_real_ids(spec: ClusterSpec) -> bool:
 def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     """Return why a rootless cluster's images cannot switch users.
 
-    A running cluster's namespaces belong to a process called the holder. The cluster has only the
-    subordinate IDs that the user had when the holder started.
+    A running cluster has only the subordinate IDs that the user had when its holder started.
     """
     host_restriction = subordinate_id_restriction()
     if spec is None or (holder := rootless.running(spec)) is None:

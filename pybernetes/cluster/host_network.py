@@ -1,7 +1,6 @@
 """Finds the host's firewall rules and routes that block a cluster's traffic.
 
-Each is reported as a `Restriction`: its cause, and how the user can fix it. The commands
-`pybernetes up`, `why` and `doctor` show them.
+The commands `pybernetes up`, `why` and `doctor` show them.
 """
 
 import json

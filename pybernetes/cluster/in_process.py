@@ -3,9 +3,6 @@
 The services use the same flags, sockets and TLS as in separate processes. The differences: a crash
 of one service stops the cluster, there is nothing to `kill -9`, and pods always share the host's
 network, as in a rootless cluster.
-
-A "plan" (`Process`) describes one service as it would run in its own process: its name, such as
-"store-1" or "node-2", its program, its flags and its listening sockets.
 """
 
 import asyncio

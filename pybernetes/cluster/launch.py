@@ -1,8 +1,8 @@
 """The launch record of a running cluster: code version, environment settings and owner.
 
 The record exists from `pybernetes up` until `down`. With it a later `up` detects a package upgrade,
-and replaces the supervisor (the process that runs the services) without losing a setting. A
-"setting" here is an environment variable that configures a service, such as its encryption.
+and replaces the supervisor without losing a setting. A "setting" here is an environment variable
+that configures a service, such as its encryption.
 """
 
 import os

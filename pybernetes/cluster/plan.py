@@ -2,13 +2,6 @@
 
 The supervisor starts what `processes` returns. A listener is a name for one port of a process, such
 as store-1-peer; `spec.ports` has the port that was allocated for it.
-
-`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty. Such a
-machine runs no control plane if it is a `worker`, or if it is *fenced*: another machine
-(`spec.fenced_by`) has restored the cluster from a backup without it.
-
-The *store* is our etcd. A cluster may be created from a config file of the tool `kind`; then
-`spec.unless_patched(flag)` drops the flag if that file sets it too.
 """
 
 from collections.abc import Iterator

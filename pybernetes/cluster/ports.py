@@ -1,9 +1,8 @@
 """Chooses the TCP ports of a cluster's services, which keep them across a crash.
 
-Each port belongs to a named listener, such as `scheduler`, `store-1-peer` or `node-2`.
-The kernel assigns the ephemeral ports of `ip_local_port_range` to outgoing connections. A service
-that is restarting could lose such a port for as long as a connection lasts, so chosen ports lie
-below that range.
+Each port belongs to a listener of the `plan`. The kernel assigns the ephemeral ports of
+`ip_local_port_range` to outgoing connections. A service that is restarting could lose such a port
+for as long as a connection lasts, so chosen ports lie below that range.
 
 A cluster listens seconds after it has chosen its ports. To keep other clusters from choosing them
 meanwhile, a caller passes a list as `claims`. A socket is appended to that list for each chosen
@@ -44,8 +43,8 @@ def choose(
     """Return the port of every listener, by name: its previous port, or a free one.
 
     `listening` names the listeners that are running already; they keep their ports. Stores and the
-    Machines service, through which other machines join, always keep theirs, because peers know
-    them. Nodes use the kubelet's port if it is free on their address.
+    Machines service always keep theirs, because peers know them. Nodes use the kubelet's port if it
+    is free on their address.
     """
     new_ports = {}
     assigned = {spec.api_port, *spec.ports.values()}
@@ -66,7 +65,6 @@ def choose(
         has_port = port != _NO_PORT
         keeps_port = has_port and (name in listening or take(port, claims) or is_known_to_peers)
         if not keeps_port:
-            # `spec.machine` is set only in a multi-machine cluster.
             well_known = WELL_KNOWN.get(name) if spec.machine else None
             if well_known and is_free(well_known, spec.api_address):
                 port = well_known

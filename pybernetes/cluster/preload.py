@@ -27,7 +27,6 @@ def load(names: Iterable[str]) -> None:
     """Import the modules that these programs need, so that forks share them."""
     if not IS_LINUX:  # elsewhere each service runs in a new interpreter, so nothing is shared
         return
-    # There are two gRPC implementations: our own, on the HTTP/2 library ngh2, and grpcio.
     if has_ngh2():
         transport.load()
     if chosen_pair() is Pair.GRPCIO:

@@ -1,10 +1,6 @@
 """Starts and stops the holder: the process that keeps a rootless pod network's namespaces alive.
 
-The supervisor, which runs the cluster's services, calls this module. When the supervisor is
-replaced, the holder keeps running, as pods do.
-
-NETWORK is the holder's process name. SETTINGS, SOCKET and FAILURE name its files in the cluster's
-run directory, `spec.run`.
+When the supervisor is replaced, the holder keeps running, as pods do.
 """
 
 import gc

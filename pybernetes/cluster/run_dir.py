@@ -1,8 +1,7 @@
 """The pid files and the lock in a cluster's run directory.
 
-The supervisor is the process that starts and restarts a cluster's services. It holds the lock, and
-writes its pid into the lock file. A second line has its *phase* of stopping, and its pid again.
-Each `run` parameter is the run directory.
+The supervisor holds the lock, and writes its pid into the lock file. A second line has its *phase*
+of stopping, and its pid again. Each `run` parameter is the run directory.
 
 A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """

@@ -2,11 +2,6 @@
 
 A setting is declared once, as a field of `ClusterSettings`. `Setting` takes the default and the
 help text, and `.field()` turns it into a dataclass field. See docs/checklists/new-up-flag.md.
-
-`changes` says when the value may change; by default, only after `pybernetes down`. `passed_to`
-lists the services that get the same flag. `inherited_by` names the machines that take over the
-value when they join. With `needs_control_plane`, a worker machine refuses the flag.
-`works_in_docker` says whether `up --in-docker` passes it on.
 """
 
 from collections.abc import Mapping
@@ -305,7 +300,7 @@ class ClusterSettings:
         " macOS)",
         metavar="NAME",
         group=Group.CONTROL_PLANE,
-        choices=tuple(Pair),  # the enum of gRPC implementations
+        choices=tuple(Pair),
     ).field()
     """The field's default is for a cluster.json that lacks the key.
 

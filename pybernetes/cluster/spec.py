@@ -78,7 +78,7 @@ class ClusterSpec(ClusterSettings):
     kind_nodes: list[dict[str, Any]] = field(default_factory=list)
     """The nodes of a cluster that `pybernetes kind` made: names, taints, mounts and ports."""
     machine: str = ""
-    """In a multi-machine cluster, the name of this machine and of its first Node."""
+    """In a multi-machine cluster, the name of this machine and of its first Node; else empty."""
     worker: bool = False
     """Whether this machine runs no control plane. It has no CA keys."""
     first_subnet: int = 1

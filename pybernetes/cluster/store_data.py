@@ -1,9 +1,8 @@
 """Keeps a cluster that has lost its store's data from starting empty.
 
-The store is the cluster's replicated database, and a member is one of its replicas. Only a member
-with a marker file, such as `store-1.new`, may start with new, empty data. The first `pybernetes up`
-writes the markers, and the supervisor deletes each when its member is ready. A member with neither
-marker nor data must get the data from a quorum of the others.
+Only a store member with a marker file, such as `store-1.new`, may start with new, empty data. The
+first `pybernetes up` writes the markers, and the supervisor deletes each when its member is ready.
+A member with neither marker nor data must get the data from a quorum of the others.
 """
 
 from pathlib import Path

@@ -1,8 +1,8 @@
 """Finds out whether a rootless cluster has lost access to the files of its subordinate IDs.
 
-Subordinate IDs are the extra user IDs that /etc/subuid grants to a user. Files in images and PVs
-can belong to them. If the grant changes, those files are out of reach: no capability applies to the
-files of IDs that a namespace does not map (user_namespaces(7)).
+Files in images and PVs can belong to the IDs that /etc/subuid grants to the user. If the grant
+changes, those files are out of reach: no capability applies to the files of IDs that a namespace
+does not map (user_namespaces(7)).
 """
 
 import os

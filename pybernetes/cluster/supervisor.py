@@ -21,10 +21,6 @@ through files any more. The supervisor then kills everything and removes the clu
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
 On SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
 `status_watchers.py` serves the clients of its control socket.
-
-Terms: `spec` is the content of cluster.json. A `Child` is the state of one process, and its `plan`
-has its name, program and flags. `spec.run` is the *run directory*, with the lock, the pid files and
-marker files. The *stores* are the cluster's etcd-compatible servers.
 """
 
 import gc

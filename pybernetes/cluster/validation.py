@@ -2,9 +2,6 @@
 
 Many checks parse a value and discard the result: the parser's ValueError becomes the flag's error.
 Properties such as `spec.release` and `spec.backup_interval_s` are such parsers too.
-
-`spec.machine` is this machine's name in a multi-machine cluster, and is otherwise empty.
-`spec.privileged` means that root has created the cluster.
 """
 
 import ipaddress

@@ -197,7 +197,6 @@ def _issue(
             on_services_issued()
         _require_directory(spec)
         directory_of_ca = spec.pki / subject.authority
-        # `make_ca` loads the CA if it exists, and `issue` keeps a certificate that is still good.
         files = issue(
             make_ca(directory_of_ca, name=CA_NAMES[subject.authority]),
             subject.user,

@@ -50,7 +50,7 @@ class State:
     """The progress of a cluster's latest rotation."""
 
     serial: int = 0
-    """A sequence number that increases with each phase.
+    """A sequence number that increases with each phase; 0 before the first rotation.
 
     A machine never returns to an earlier phase.
     """

@@ -1,7 +1,6 @@
 """Generates the new keys of a rotation, and installs its phases on a control-plane machine.
 
-A phase is a `State`: the key and certificate files, with a serial number that grows with each step
-(see `cluster.pki.phases`). The functions block, so async callers run them in a thread.
+The functions block, so async callers run them in a thread.
 """
 
 from pybernetes.component.clock import SystemClock
@@ -28,8 +27,7 @@ def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
         if (directory := phases.CA_DIRECTORIES.get(key_name)) is not None:
             # The name differs from the old CA's, so that no verifier has to choose between them.
             name = f"{CA_NAMES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
-            old_ca = issuer.make_ca(spec.pki / directory)  # loads the CA if it exists
-            # `cross_signed` is the new CA's certificate, signed by the old CA.
+            old_ca = issuer.make_ca(spec.pki / directory)
             private_key, certificate, cross_signed = issuer.successor(old_ca, name, now)
             pems = (private_key, cross_signed, certificate)
         new_files.update(zip(phases.FILES[key_name], map(bytes.decode, pems), strict=True))

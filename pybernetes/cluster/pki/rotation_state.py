@@ -1,10 +1,5 @@
 """Stores a machine's progress in a key rotation (pki/rotation.json), and writes the key files.
 
-A rotation replaces CAs or the service account key in phases: trust the new key, sign with it, and
-drop the old one. A `State` has the phase's `serial` number, the names of the `keys` being rotated,
-and `files`: the content of each key file by name, where "" means that the file must not exist.
-`FILES` lists the file names of each key.
-
 A phase is installed in four steps:
 
 1. Save the state, with the content of its key files.

@@ -1,8 +1,7 @@
 """Encrypts and authenticates the state of a key rotation, for the other control-plane machines.
 
-A rotation replaces a cluster's keys in several phases (see `cluster.pki.phases`). Each phase, with
-its private keys, reaches the other machines through a Secret. It is "sealed" first, so that access
-to that Secret reveals no keys.
+Each of the `phases`, with its private keys, reaches the other machines through a Secret. It is
+"sealed" first, so that access to that Secret reveals no keys.
 
 The encryption key is derived from the private key of the CA that signs in that phase. Only
 control-plane machines have that key, and they have had it since the previous phase. After a

@@ -1,8 +1,4 @@
-"""Derives from a cluster's spec the certificates that it needs, and their subjects. Pure.
-
-The *store* is the cluster's etcd. In a cluster of several machines, `spec.machine` is this
-machine's name, and a *worker* is a machine without a control plane.
-"""
+"""Derives from a cluster's spec the certificates that it needs, and their subjects. Pure."""
 
 from collections.abc import Iterator
 
@@ -67,7 +63,6 @@ def _control_plane_certificates(spec: ClusterSpec) -> Iterator[Certificate]:
     for name, file_name in COMPONENTS.items():
         service_name = f"{name}.kube-system.svc"
         yield Certificate(file_name, f"system:{name}", hosts=(*_LOCAL_HOSTS, service_name))
-    # `node_slots` includes the nodes that may be added later, so that they can start at once.
     for number in range(1, spec.node_slots + 1):
         node_name = spec.node_name(number)
         hosts = (*_LOCAL_HOSTS, node_name, spec.node_ip(number))

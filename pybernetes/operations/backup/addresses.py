@@ -3,7 +3,7 @@
 A copy of a cluster gets other pod and Service networks than its original, so 10.96.3.4 may have to
 become 10.97.3.4 in every object. The text is searched for tokens: addresses, CIDRs, ranges and
 wildcards. A token moves whole or not at all. If it touches an old network but cannot safely be
-moved, such as in an image's tag, it stays and is reported to the user.
+moved, such as in an image's tag, it stays, and is reported to the user as a *doubt*.
 """
 
 import re

@@ -79,6 +79,7 @@ class Backup:
     manifest: Manifest
     control_plane: bytes
     keys: list[KeyValue]
+    """The store's keys with their values."""
     leases: Leases
     parts: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
     """The offset and size of each frame in the file, by part."""

@@ -1,10 +1,6 @@
 """Encodes and decodes control-plane.json, the part of an archive that is not in the store.
 
-It has the cluster's spec, CAs, private keys and settings, and the roster: the list of a
-multi-machine cluster's machines.
-
-A `Shared` holds what all control plane machines have in common: `settings` (some fields
-of ClusterSpec), the services' `environment` variables, and `files` by path in the data directory.
+It has the cluster's spec, CAs, private keys and settings, and the roster of its machines.
 """
 
 import os

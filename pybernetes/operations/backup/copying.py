@@ -1,8 +1,8 @@
 """`pybernetes up --from`: creates a new cluster from an archive, beside any others.
 
-The new cluster is the "copy", and the one that was saved is the "original". The copy gets free
-networks and ports, and the stored objects are rewritten to match (see `relocation`). Then the
-volumes, the images and the store are written, and `up` starts the copy like any stopped cluster.
+The copy gets free networks and ports, and the stored objects are rewritten to match (see
+`relocation`). Then the volumes, the images and the store are written, and `up` starts the copy like
+any stopped cluster.
 """
 
 import socket
@@ -64,7 +64,6 @@ def create(
     with restoring.open_archive(location) as file:
         # First, adapt the settings and the store's records in memory.
         backup = archive.read(file, location)
-        # `shared_config` has the control plane's private keys, files and environment variables.
         original, shared_config, _ = control_plane.decode(backup.control_plane, directory)
         spec = _spec_of_copy(original, name, overrides, backup)
         spec, reservations = _reserve_addresses(spec, overrides)
@@ -72,7 +71,6 @@ def create(
         # Drop the endpoints and leases of the original's control plane.
         records = takeover.restored_keys(backup.keys, spec, is_drill=False)
         report_lines = _relocate_records(records, original, spec)
-        # Mark the pods as not ready, since none runs yet. Those that were Ready are awaited later.
         pods_to_await = relocation.power_off(records, spec)
         # Then write them. A failure must not remove a directory that the user has provided, which
         # may be a mount point.

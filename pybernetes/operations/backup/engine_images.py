@@ -1,8 +1,7 @@
 """Saves and loads the images of a cluster whose runtime is Docker or containerd (the "engine").
 
-A cluster's archive consists of named byte streams, called *parts*, each stored as a series of
-compressed *frames*. The engine's own image archive becomes the part `engine-images`. An engine is
-shared with other programs, so only the images that the cluster's objects refer to are saved.
+The engine's own image archive becomes the part `engine-images`. An engine is shared with other
+programs, so only the images that the cluster's objects refer to are saved.
 """
 
 import re

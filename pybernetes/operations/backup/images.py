@@ -1,16 +1,14 @@
 """The child process that packs the process runtime's images into an archive, and unpacks them.
 
-The archive consists of named *parts*, which `parts.emit` writes. The part `images` lists the
-images, and `layer-N` is a layer in the OCI format.
+The part `images` lists the images, and `layer-N` is a layer in the OCI format.
 
-The *store* keeps layers unpacked, and a user's clusters share it. A layer that is packed again from
-its files gets a different digest than it has in the registry. A restore stores it under that new
-digest, so an archive cannot overwrite the layers that the user's other clusters use.
+The image store keeps layers unpacked, and a user's clusters share it. A layer that is packed again
+from its files gets a different digest than it has in the registry. A restore stores it under that
+new digest, so an archive cannot overwrite the layers that the user's other clusters use.
 
-An image "has owners" if its files keep the UIDs and GIDs from its layers: as real IDs, or recorded
-in extended attributes for containers that run under the ptrace tracer. Otherwise, all its files
-belong to one user. A rootless user's layer with real IDs has OWNERS_SUFFIX in its name.
-Those IDs are *subordinate IDs* (/etc/subuid), which can be used only inside a user namespace.
+An image *has owners* if its files keep the UIDs and GIDs from its layers: as real IDs, or recorded
+by the tracer. Otherwise, all its files belong to one user. A rootless user's real IDs are
+subordinate IDs, which can be used only inside a user namespace.
 """
 
 import asyncio

@@ -2,8 +2,6 @@
 
 A backup archive cannot contain them, and copies of the cluster would share them. So the commands
 `save` and `up --from` print these lists as warnings.
-
-`spec.kind_nodes` are the nodes of a kind config.
 """
 
 from collections import defaultdict

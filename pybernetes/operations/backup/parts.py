@@ -1,11 +1,9 @@
 """Moves the volumes and images of a saved cluster into and out of its archive.
 
-A "part" is a named byte stream in the archive, such as `images`. It is stored as a series of
-"frames", which are compressed separately with Zstandard.
-
-Two programs pack and unpack the parts: the modules `volumes` and `images`. They are child
-processes, because a rootless user can read and own the files of all container users only in a user
-namespace. Each has two commands, and writes the cause of a failure to standard error:
+Two programs pack and unpack the parts, whose frames they compress with Zstandard: the modules
+`volumes` and `images`. They are child processes, because a rootless user can read and own the files
+of all container users only in a user namespace. Each has two commands, and writes the cause of a
+failure to standard error:
 
 - `pack DATA_DIR` prints frames, each after a line with the name of its part and its size.
 - `unpack DATA_DIR DESCRIPTOR` reads frames from the archive that is open as DESCRIPTOR, and prints

@@ -29,8 +29,7 @@ ARCHIVE_NAME = f"survivor{SUFFIX}"
 
 def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
     """Replace the store; return the cluster, whose services are stopped. Raises ClusterError."""
-    # A machine is fenced (shut out) once its cluster has been restored on another machine, which
-    # `fenced_by` names. It may still recover, so the membership check ignores that.
+    # A fenced machine may still recover, so the membership check ignores the fence.
     local.require_member(replace(spec, fenced_by=""))
     if spec.etcd_servers:
         raise ClusterError(
@@ -49,12 +48,12 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             replaced_dir = old_control_plane.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
         old_control_plane.set_aside(spec.data_dir, replaced_dir)
-        # The epoch numbers the store's incarnations. A new one keeps the old store's members out.
+        # A new epoch keeps the old store's members out.
         spec = takeover.new_epoch(spec, specs=(spec,), now_s=SystemClock().now().timestamp())
         save(spec)
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         replacing.write_store(spec, replace(backup, keys=keys))
-        replacing.finish(spec)  # removes the marker file
+        replacing.finish(spec)
     print(f"Recovered. The previous store data is kept in {replaced_dir}")
     if others := _other_servers(spec):
         print(replacing.rejoin_advice(spec, peers.describe(others)))

@@ -1,13 +1,8 @@
 """Fits the stored objects of a cluster to a copy of it, which has other addresses and paths.
 
-This module does no I/O.
-
 Clusters that run at the same time need different networks, so 127.96.3.4 may become 127.97.3.4. The
-functions change *records*: the store's key-value pairs, each of which holds one object.
-
-`Moves.apply(text, report)` returns a text with its addresses translated to the new networks. It
-calls `report` with each *doubt*: a value that it left alone because translating it is unsafe, such
-as an address in an image's tag. Doubts are shown to the user.
+functions change *records*: the store's key-value pairs, each of which holds one object. They do no
+I/O. `addresses` translates the text, and its doubts are shown to the user.
 """
 
 import base64

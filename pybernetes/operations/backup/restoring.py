@@ -1,11 +1,7 @@
 """`pybernetes restore`: checks an archive and the machine, then replaces the data directory.
 
 `backed_up` is the spec in the archive, and `existing` that of the stopped cluster in the data
-directory, if there is one. `Backup.keys` are etcd keys with their values, that is, the objects.
-
-A *drill* (`--copy`) restores into an independent cluster, and leaves the original alone. Each
-restore starts a new *epoch*, a timestamp by which the other machines can tell that their control
-planes were replaced.
+directory, if there is one.
 """
 
 import asyncio
@@ -95,7 +91,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     if request.is_drill:
         cluster_id = local.new_cluster_id() if spec.cluster_id else spec.cluster_id
         spec = replace(spec, backup_to="", cluster_id=cluster_id)
-    if spec.machine:  # only a multi-machine cluster names its machines
+    if spec.machine:
         spec = _with_machine_identity(spec, backed_up, existing, machines, request)
     earlier_specs = (backed_up, existing or backed_up)  # the new epoch must be higher than theirs
     spec = takeover.new_epoch(spec, earlier_specs, now_s=SystemClock().now().timestamp())

@@ -56,7 +56,7 @@ class Bucket:
     @contextmanager
     def create(self, name: str) -> Iterator[IO[bytes]]:
         """Write to a temporary file, and upload it once it is complete."""
-        # `errors_at` adds the directory's path to an OSError, such as that of a full disk.
+        # The scratch directory's disk may be full.
         with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
             yield file
             file.seek(0)

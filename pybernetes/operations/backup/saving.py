@@ -6,11 +6,7 @@ There are two entry points:
 - `save_whole`, for `pybernetes save`, adds volumes and images. It pauses the containers that use a
   PV, so that objects and volumes agree.
 
-The objects are the keys of the store, our etcd. They come from the running store, or, as a `State`,
-from the directory of a stopped member (`read_offline`). Volumes and images are "parts": byte
-streams that child processes deliver in compressed "frames".
-
-`activity.doing` sets the progress text that the user sees.
+The objects come from the running store, or from the directory of a stopped member (`read_offline`).
 """
 
 import asyncio

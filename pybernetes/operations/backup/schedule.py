@@ -23,7 +23,8 @@ EXIT_FAILURE_RECORDED = 3
 class Schedule:
     """Starts one backup at a time, in a forked worker process.
 
-    `history` keeps the last backup's time on disk, so a restart does not postpone the next backup.
+    `backup_history` keeps the last backup's time on disk, so a restart does not postpone the next
+    backup.
     """
 
     def __init__(self) -> None:

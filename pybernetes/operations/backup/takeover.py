@@ -1,11 +1,6 @@
 """Derives a restored cluster's spec, epoch and keys from a backup. Pure.
 
-Each restore raises the cluster's epoch. A control-plane machine that learns of a higher epoch is
-"fenced": it stops its control plane. A drill (`restore --copy`) is an independent cluster, which
-must not know the original's other machines.
-
-In a spec, `machine` is this machine's name, which is empty in a single-machine cluster. `stores` is
-the number of local members of the built-in store, which is 0 with an external etcd.
+A drill must not know the original's other machines.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,8 +1,7 @@
 """The child process that packs a cluster's local PVs into an archive, and unpacks them.
 
-The archive consists of named *parts*, each a sequence of values. The part `volumes-N` has the
-directory trees of node N; each top-level directory (depth 0) is a PV. The part `volume-bytes` has
-the size of all their data.
+Each part is a sequence of values. The part `volumes-N` has the directory trees of node N; each
+top-level directory (depth 0) is a PV. The part `volume-bytes` has the size of all their data.
 
 An archive may be unpacked by a user with other privileges. So a PV's directory has a *mark*, an
 extended attribute: REAL_IDS if its files belong to the users that wrote them, or ONE_OWNER if they
@@ -16,9 +15,9 @@ Unpacking sets the mark that is right for the new user:
 
 A tree is a stream of items: a `FileHeader` for each file, and `FileChunk`s with its content.
 
-Containers without namespaces run under a ptrace tracer, which cannot chown, and only *records* the
-owners in extended attributes. Those owners are packed as if they were real. A PV with such records
-has a separate *marker file* (`recorded_volumes.marker`), which is unrelated to the mark above.
+The tracer cannot chown, and only *records* the owners in extended attributes. Those owners are
+packed as if they were real. A PV with such records has a separate *marker file*
+(`recorded_volumes.marker`), which is unrelated to the mark above.
 """
 
 import errno
@@ -117,7 +116,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         if len(refused) < REFUSED_FILES_SHOWN_MAX:
             refused.append(f"{path!r} ({error.strerror})")
 
-    owner_keeping = detect_owner_keeping()  # tells whether this host only records owners
+    owner_keeping = detect_owner_keeping()
     item_type: Any = TreeItem
     for part in filter(re.compile(r"volumes-\d+").fullmatch, source.places):
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"

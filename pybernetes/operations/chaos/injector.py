@@ -1,7 +1,7 @@
 """Injects a schedule of faults, and measures each target's recovery time.
 
-The cluster's supervisor process restarts killed services. If the supervisor itself is killed, the
-injector restarts it with `pybernetes up`.
+The supervisor restarts killed services. If the supervisor itself is killed, the injector restarts
+it with `pybernetes up`.
 
 The injector ends only its own faults. It therefore skips a process that somebody has paused, and a
 node that has a fault already.
@@ -266,7 +266,6 @@ class Injector:
         """If no supervisor is running, retry `pybernetes up` until one is, or give up."""
         deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
         async with self._restart_lock:
-            # `launch.exists` is false after `pybernetes down`. `locked_by` is the supervisor's PID.
             while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
                 try:
                     await asyncio.to_thread(

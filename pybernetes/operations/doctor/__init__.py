@@ -1,4 +1,4 @@
 """`pybernetes doctor`: checks the host's capabilities and whether a cluster works on it.
 
-A host restriction is a cause and its fix. `doctor`, `up`, `why` and pod events share the checks.
+`doctor`, `up`, `why` and pod events share the checks. Start reading at `report`, which runs them.
 """

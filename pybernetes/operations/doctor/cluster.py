@@ -41,7 +41,6 @@ def checks(
     `outside` is a host and port that a pod should reach. `host_fix` is the advice for a firewall or
     route that blocks pods; empty if none does.
     """
-    # The supervisor is the process that runs the cluster's services.
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
@@ -60,7 +59,6 @@ def checks(
     elif not spec.nodes or spec.runtime == "fake":
         yield Check("pod", WARNING, "not tested: no node runs containers")
     else:
-        # Rewrite `kubectl` in each suggested fix, so that it reaches this cluster when pasted.
         kubectl = pasting.kubectl_for(spec)
         for check in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
             yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
@@ -113,5 +111,4 @@ def _check_from_pod(
             fix = "check that this machine reaches the address, without an HTTP proxy"
         yield Check(action, ERROR, f"a pod cannot {ACTIONS[action]}: {error_text}", fix)
     if not has_dns:
-        # USE_FULL advises restarting the cluster with `--full`.
         yield Check("dns", WARNING, NO_DNS, "" if spec.has_rootless_network else USE_FULL)

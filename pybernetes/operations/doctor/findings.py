@@ -2,12 +2,7 @@
 
 These are firewall rules and routes that block pods, and hints for typical errors in a container's
 log. Many of those come from a rootless cluster that was started without `--full`: its pods share
-the host's network, have one user ID, and may run on the host's files. "Traced" pods run under
-ptrace, because the host allows no namespaces.
-
-A `Restriction` is a limit of the host or the cluster, as a cause and a fix. USE_FULL and RESTART
-are such fixes. `on_host(advice, command)` builds the steps that a finding suggests. `finding.log`
-holds lines of a container's log, and `finding.wants_log` identifies that container.
+the host's network, have one user ID, and may run on the host's files.
 """
 
 import re
@@ -129,7 +124,6 @@ async def _rootless_restriction(
     """Return the limit of a running rootless cluster that explains an error in a log, if any.
 
     The error may be about a loopback address, about switching users, or about the owners of files.
-    `finding.wants_log` names the container whose log it is.
     """
     log = "\n".join(finding.log)
     if spec.privileged or not finding.wants_log:
@@ -164,7 +158,7 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
     from pybernetes.cluster import rootless
 
     cause = "its pods have loopback addresses"
-    holder = rootless.running(spec)  # the process that keeps the pod network's namespaces
+    holder = rootless.running(spec)
     if holder is None:
         return Restriction(f"without --full, {cause}", USE_FULL)
     _, network = holder

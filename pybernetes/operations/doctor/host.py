@@ -1,12 +1,6 @@
 """The checks of `pybernetes doctor` for this Linux host and the current user.
 
-They need no cluster, and change nothing. A `Restriction` is something that the host forbids, with
-its fix. Where namespaces are forbidden, pods may be "traced": they run under ptrace, without
-isolation.
-
-A `Check` is one result: a name, a status, a text and perhaps a fix. The helper
-`check(name, restriction, ok_text, status)` builds one. It reports the restriction with `status`, or
-is OK with `ok_text` if the restriction is None.
+They need no cluster, and change nothing.
 """
 
 import os
@@ -100,7 +94,6 @@ def _check_namespaces(
         # The cluster needs a restart if it started before namespaces were allowed.
         outdated = host_isolation.restart_restriction(running_spec) if running_spec else None
         return check("namespaces", outdated, "available", WARNING)
-    # If a command can lift the restriction, the fix also restarts the running cluster.
     cause, fix = host_isolation.with_restart(restriction, running_spec)
     if cause == APPARMOR.cause:
         profile = apparmor.file_for(own_process.script())

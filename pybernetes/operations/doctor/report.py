@@ -22,8 +22,7 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
     `outside` is the host and port of `--outside`, to which a test pod tries to connect.
     """
     checks = []
-    # The commands that a check suggests must work when pasted. So they get the flag that selects
-    # this cluster, and `with_program` adds sudo or the path of `pybernetes` where needed.
+    # The commands that a check suggests must work when pasted.
     add_cluster_flag = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
     for check in _run_checks(spec, outside):
         check = check._replace(
@@ -42,8 +41,8 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
 
 def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
     package_checks = packages.checks()
-    # The list holds either only errors or a single other result. After an error nothing else can
-    # be checked, because the modules that are imported below need those packages.
+    # After an error nothing else can be checked, because the modules that are imported below need
+    # those packages.
     if package_checks[0].status == ERROR:
         yield from package_checks
         return
@@ -55,7 +54,7 @@ def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> It
     from ..inspection import status
     from . import host
 
-    cluster_status = status.observe(spec) if spec else None  # None if the cluster is down
+    cluster_status = status.observe(spec) if spec else None
     if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
     host_checks = [

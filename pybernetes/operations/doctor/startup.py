@@ -1,8 +1,6 @@
 """The quick checks of the host whose results `pybernetes up` prints. They take milliseconds.
 
-A `Restriction` is something that the host does not allow, with its cause and its fix. A cluster
-that is not `privileged` is rootless. Imports are local, so that a start loads only the checks that
-it needs.
+Imports are local, so that a start loads only the checks that it needs.
 """
 
 from collections.abc import Iterator

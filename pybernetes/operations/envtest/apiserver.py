@@ -33,7 +33,6 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
 
     A message for each ignored flag is appended to `warnings`.
     """
-    # `flags.take` removes a flag, and returns its last value or a default.
     values_by_flag = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
     if "authentication-config" not in values_by_flag:  # its `anonymous` field excludes the flag
         values_by_flag.setdefault("anonymous-auth", ["true"])

@@ -28,7 +28,7 @@ def parse(arguments: Sequence[str]) -> Flags:
 
 
 def take(flags: Flags, name: str, default: str = "") -> str:
-    """Remove a flag and return its last value."""
+    """Remove a flag and return its last value, or else `default`."""
     return flags.pop(name, [default])[-1]
 
 

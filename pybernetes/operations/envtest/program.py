@@ -1,8 +1,4 @@
-"""The startup that our stand-ins for `etcd` and `kube-apiserver` share: flags, listen, serve.
-
-controller-runtime's envtest starts these two programs for a Go test, and polls them until they are
-healthy.
-"""
+"""The startup that our stand-ins for `etcd` and `kube-apiserver` share: flags, listen, serve."""
 
 import gc
 import os

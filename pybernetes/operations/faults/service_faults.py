@@ -88,7 +88,7 @@ def freeze(spec: ClusterSpec, name: str) -> int:
 def pause(spec: ClusterSpec, name: str) -> int:
     """Freeze a process until `resume`, however long that takes; return its pid."""
     pid = freeze(spec, name)
-    run_dir.pause_marker(spec.run, name).touch()  # tells the supervisor not to restart it
+    run_dir.pause_marker(spec.run, name).touch()
     return pid
 
 

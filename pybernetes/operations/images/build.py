@@ -1,9 +1,8 @@
 """Builds a container image for `pybernetes build`, and delivers it to one of three places.
 
-`build_for_cluster` gives it to a cluster's nodes. With the built-in "process" runtime it is built
-straight into their image store; Docker and CRI runtimes load it from a temporary archive.
-`build_for_user` keeps it among the user's own images, which belong to no cluster. `build_archive`
-writes it to a file.
+`build_for_cluster` gives it to a cluster's nodes. With the process runtime it is built straight
+into their image store; Docker and CRI runtimes load it from a temporary archive. `build_for_user`
+keeps it among the user's images. `build_archive` writes it to a file.
 
 A build may move this process into new namespaces, so only a command's own process calls these.
 """

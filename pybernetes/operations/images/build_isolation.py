@@ -1,10 +1,8 @@
 """Gives a build's process the privileges that RUN needs, or else chooses the tracer.
 
 Root builds in a mount namespace, and another user first enters a user namespace. Where that is not
-possible, commands run under the tracer, which emulates a container with ptrace.
-
-In a namespace, files have their real owners; the tracer only records them. A `Restriction` says why
-the host does not allow something, and what the user can do about it.
+possible, commands run under the tracer. In a namespace, files have their real owners; the tracer
+only records them.
 """
 
 from typing import NamedTuple

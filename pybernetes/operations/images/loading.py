@@ -2,9 +2,6 @@
 
 The nodes' runtime decides how: `docker load` for "docker", `ctr images import` for "cri", and our
 own image store for "process".
-
-A local image is a `BuiltImage`, from `pybernetes build`, or an `EngineImage`, which is in Docker or
-Podman. A new name comes from `--as`; if it is empty, the image keeps its own names.
 """
 
 import asyncio
@@ -47,7 +44,8 @@ def load_image(
 ) -> list[str]:
     """Load an image of this machine, or an archive, into all nodes; return the image names.
 
-    `name` replaces the image's own names. `report` gets notes and warnings. Raises ClusterError.
+    `name`, from `--as`, replaces the image's own names unless it is empty. `report` gets notes and
+    warnings. Raises ClusterError.
     """
     runtime = require_images(spec)
     if runtime == "cri" and name:
@@ -136,17 +134,17 @@ def _share_layers(spec: ClusterSpec, built: BuiltImage, name: str) -> bool:
             raise ImageError(DAMAGED) from error
         store.add(image)
         store.tag(image, [name])
-    store.flush()  # syncs the new image to disk
-    store.tidy()  # removes the images and layers that are no longer used
+    store.flush()
+    store.tidy()
     return True
 
 
 def _can_use_layers(spec: ClusterSpec, layers: tuple[str, ...]) -> bool:
     """Return whether these layers store their files' owners as the cluster's own layers do.
 
-    A layer's name shows that. Its first letter says how it was unpacked: by root, by a
-    plain user, or with the owners *recorded* in extended attributes. `has_owners` tests for a
-    suffix that marks files with real owners from the user's subordinate IDs (/etc/subuid).
+    A layer's name shows that. Its first letter says how it was unpacked: by root, by a plain user,
+    or with the owners *recorded* in extended attributes. A suffix marks files with real owners from
+    the user's subordinate IDs.
     """
     owners = detect_owner_keeping()
     needs_owners = host_isolation.has_real_ids(spec) and not owners.are_recorded

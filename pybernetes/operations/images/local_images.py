@@ -1,8 +1,7 @@
 """Finds an image on this machine for the command `pybernetes load`.
 
-The image may come from `pybernetes build` (a `BuiltImage`), or from Docker or Podman, which are
-called "engines" here. If several of them have an image with the name, the most recently tagged one
-wins.
+The image may come from `pybernetes build`, or from an engine. If several have an image with the
+name, the most recently tagged one wins.
 """
 
 import json
@@ -146,8 +145,8 @@ def _as_candidate(image: BuiltImage | EngineImage) -> _Candidate:
 def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
     """Return the last image that `pybernetes build` made under a name, if any.
 
-    Builds are recorded in two places: "user images" were built without a cluster, and "cluster
-    builds" were built for one. Raises ImageError if the only match is a damaged user image.
+    Builds are recorded in two places: among the user's images, and as "cluster builds" if they were
+    made for a cluster. Raises ImageError if the only match is a damaged user image.
     """
     try:
         full_name = str(references.parse(name))

@@ -1,8 +1,8 @@
 """Lists, removes and prunes stored images, for `pybernetes images`.
 
-A cluster with the process runtime has a `Store` of named images. The user has another, for images
-that were built without a cluster. Both keep their files in a `LayerStore`, which they may share
-with other clusters and with the build cache.
+A cluster with the process runtime has one image store, and the user's images are in another. Both
+keep their files in a layer store, which they may share with other clusters and with the build
+cache.
 """
 
 import os

@@ -79,8 +79,8 @@ def _report(data_dir: Path) -> bytes:
 async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Serve one connection, whose first line is `TOKEN PORT`.
 
-    It is relayed to that loopback port. The pseudo-port `tunnel.REPORTS` instead gets a `_report`
-    whenever that changes.
+    It is relayed to that loopback port. `tunnel.REPORTS` instead gets a `_report` whenever that
+    changes.
     """
     # Closing the connection is the only error report to the client.
     with closing(writer), suppress(OSError, ValueError):
@@ -106,7 +106,6 @@ async def _main() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     await asyncio.start_server(_serve, "0.0.0.0", tunnel.PORT, backlog=tunnel.BACKLOG)
     await stopping.wait()
-    # The cluster's supervisor process holds the lock of the run directory while it runs.
     if supervisor_pid := run_dir.locked_by(data_dirs.home() / "run"):
         await asyncio.to_thread(run_dir.end, [supervisor_pid], STOP_TIMEOUT_S)
 

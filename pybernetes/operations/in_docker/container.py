@@ -1,11 +1,7 @@
 """Manages the Docker container in which `up --in-docker` runs a whole cluster.
 
-The cluster's data is in a Docker volume. The host's data directory only holds a file with the
-container's name, and copies of the credentials and logs. Commands run inside with `docker exec`,
-and the paths in their output are rewritten to the host's.
-
-`docker(...)` and `engine.attempt(...)` both run the Docker CLI. The first raises ClusterError if
-the command fails, and the second returns the completed process.
+The cluster's data is in a Docker volume. The host's data directory also gets copies of the logs.
+The paths in the output of commands are rewritten to the host's.
 """
 
 import hashlib

@@ -1,7 +1,6 @@
 """Runs the `docker` command, and checks that its engine can host a cluster in a container.
 
-The command is used instead of the API because it knows the user's contexts and Docker Desktop. A
-`Restriction` is the reason why the engine cannot be used, together with the fix.
+The command is used instead of the API because it knows the user's contexts and Docker Desktop.
 """
 
 import json
@@ -31,7 +30,9 @@ PODMAN = Restriction(
 def attempt(
     *arguments: str, stdin: IO[bytes] | None = None, stdout: IO[bytes] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run `docker`, and capture its output. Raises ClusterError if it hangs."""
+    """Run `docker`, and capture its output, whether or not it fails. Raises ClusterError if it
+    hangs.
+    """
     try:
         return subprocess.run(
             ("docker", *arguments),

@@ -1,10 +1,5 @@
 """The host's process for `up --in-docker`: forwards the container's ports and copies credentials.
 
-With `pybernetes up --in-docker`, the whole cluster runs in one container. All connections to it go
-through one published port, the tunnel. Each starts with a line that has a secret token and the
-wanted port in the container. On the pseudo-port `tunnel.REPORTS`, an agent in the container sends
-reports, one per line: `{"ports": [listening ports], "files": {name: content}}`.
-
 The forwarder holds the data directory's lock, which marks the cluster as running, and exits when
 the container stops. If the lock file is deleted, the forwarder stops the container, as a supervisor
 would kill its cluster. Its arguments are `DATA_DIR TUNNEL_PORT`.
@@ -131,7 +126,6 @@ class Forwarder:
             self._servers.pop(port).close()
         for port in desired_ports:
             if port not in self._servers:
-                # If the same port is taken on the host, this falls back to another one.
                 listener = ports.listen(port, previous=self._host_ports.get(port, port))
                 self._host_ports[port] = listener.getsockname()[1]
                 self._servers[port] = await asyncio.start_server(
@@ -162,7 +156,7 @@ class Forwarder:
                 and old_spec.context == spec.context
             )
             if has_same_endpoint:
-                kubeconfig.renew(spec)  # updates only the certificates, and keeps the user's edits
+                kubeconfig.renew(spec)
             else:
                 kubeconfig.write(spec)
         self._files = files

@@ -1,7 +1,6 @@
 """Builds the image for `up --in-docker`, from deploy/Dockerfile and the installed package.
 
 The tag is a hash of those files, so a changed package gets a new image.
-The module `engine` runs the `docker` command.
 """
 
 import hashlib
@@ -142,7 +141,6 @@ def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
     )
     if result.returncode != 0:
         last_lines = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
-        # A Restriction prints as a cause and its fix.
         failure = Restriction(
             "The build needs the base image's registry and PyPI",
             "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"

@@ -1,7 +1,7 @@
 """Chooses the ports on the host's loopback that lead into the container of `up --in-docker`.
 
-A port keeps the number that it has in the container, if that is free on the host.
-`port_on_host` shifts a privileged port to an unprivileged one, and leaves other ports as they are.
+A port keeps the number that it has in the container, if that is free on the host. A privileged port
+is first shifted to an unprivileged one.
 """
 
 import json

@@ -1,9 +1,11 @@
 """The protocol between the forwarder on the host and the agent in the container.
 
 Docker publishes ports only when it creates a container, but Services and pods open theirs at any
-time. So the container publishes one port. A client sends `TOKEN PORT` and a newline to it, and is
-connected to that port of the container's loopback. A client that asks for port 0 (REPORTS) instead
-gets a line of JSON whenever the listening ports or FILES change.
+time. So the container publishes one port. A client sends `TOKEN PORT` and a newline to it, with a
+secret token, and is connected to that port of the container's loopback. A client that asks for port
+0 (REPORTS) instead gets a line of JSON whenever the listening ports or FILES change:
+
+    {"ports": [listening ports], "files": {name: content}}
 """
 
 import asyncio

@@ -1,8 +1,4 @@
-"""`pybernetes status`: a cluster's processes, even if its supervisor is dead or frozen.
-
-The supervisor is the process that starts and restarts the cluster's services. While it lives, it
-holds a lock in the cluster's run directory, `spec.run`.
-"""
+"""`pybernetes status`: a cluster's processes, even if its supervisor is dead or frozen."""
 
 import json
 from collections.abc import Mapping

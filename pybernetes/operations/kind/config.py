@@ -75,7 +75,7 @@ class Mount(_Strict, frozen=True, kw_only=True):
 
     @property
     def flag(self) -> str:
-        """The value for the node agent's --extra-mounts."""
+        """The value for the node agent's --extra-mounts: HOST_PATH:CONTAINER_PATH[:ro]."""
         paths = f"{os.path.abspath(self.host_path)}:{self.container_path}"
         return f"{paths}:ro" if self.read_only else paths
 

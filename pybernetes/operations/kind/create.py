@@ -2,9 +2,6 @@
 
 `release_fields` and `spec_fields` convert the config to fields of ClusterSpec. `start` brings the
 cluster up with them, and adds the objects that scripts expect to find in a kind cluster.
-
-kind runs its control plane in pods, but ours runs as plain processes. *Mirror pods* are Pod objects
-that stand in for kind's pods, so that scripts can wait for them.
 """
 
 import asyncio
@@ -51,7 +48,6 @@ def release_fields(
 ) -> dict[str, str]:
     """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
     choice = release.choose(cluster, image, _default_version())
-    # `unmet` has a warning for each node image whose tag does not name the chosen version.
     for subject, warning in choice.unmet.items():
         if os.environ.get(STRICT_VERSION_VARIABLE) == "true":
             raise ClusterError(
@@ -107,7 +103,6 @@ def spec_fields(
             # Whether the node has the mirror pods, and whether these include kind's addons.
             "mirrors": index == config.api_server_node(cluster),
             "addons": True,
-            # `mount.flag` is a value for --extra-mounts: HOST_PATH:CONTAINER_PATH[:ro].
             "mounts": [mount.flag for mount in node.extra_mounts],
             "port_mappings": list(_port_mappings(node_names[index], node, warn, log)),
             "kubelet": kubelet_configs[index],
@@ -158,8 +153,6 @@ def _patched_fields(
     node_settings = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
     control_plane_index = config.api_server_node(cluster)
     control_plane = node_settings[control_plane_index]
-    # In a node's settings, `values` has the single strings, such as the cluster domain, and
-    # `arguments` has the components' flags, such as {"apiServer": {"v": ["2"]}}.
     values = {
         key: value for settings in node_settings for key, value in settings.values.items() if value
     }
@@ -242,7 +235,7 @@ def start(
         for mount in node.extra_mounts:
             if not os.path.lexists(mount.host_path):
                 os.makedirs(mount.host_path)  # as Docker does
-    # The patches may contain registry credentials. Save them in a file, and add its path.
+    # The patches may contain registry credentials.
     overrides = overrides | containerd.save_logins(cluster.containerd_config_patches, directory)
     # The output of `bring_up` is dropped, since it has process names, not kind's node names.
     with redirect_stdout(io.StringIO()):

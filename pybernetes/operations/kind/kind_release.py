@@ -1,4 +1,4 @@
-"""Which release of kind (Kubernetes in Docker) our stand-in for that tool claims to be.
+"""Which release of kind our stand-in for that tool claims to be.
 
 The user can choose it with an environment variable. Each release implies a Kubernetes version: that
 of its default node image.

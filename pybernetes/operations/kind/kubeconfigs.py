@@ -61,7 +61,7 @@ def add(path: Path, added: Json) -> None:
     if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
         path.write_bytes(_encode(added))
         return
-    with sudo.creating_for_user(path):  # under sudo, new files go to the invoking user
+    with sudo.creating_for_user(path):
         path.parent.mkdir(parents=True, exist_ok=True)
         with _lock(path):
             _write(path, with_cluster(read(path), added))

@@ -1,8 +1,7 @@
-"""The node agent of a cluster made by `pybernetes kind`, our stand-in for the tool kind.
+"""The node agent of a cluster made by `pybernetes kind`.
 
-It is the usual agent, plus the mounts and port mappings of the kind config. It also shows our
-control plane processes (the services) as mirror pods, as kind's static pods would appear. Their
-status comes from the supervisor, the process that starts and restarts the services.
+It is the usual agent, plus the mounts and port mappings of the kind config. It also publishes the
+`mirror_pods`.
 """
 
 import asyncio

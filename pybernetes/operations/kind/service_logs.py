@@ -1,7 +1,4 @@
-"""Reads a service's log file for `kubectl logs` on its mirror pod.
-
-A service is a control plane process, such as the scheduler. A mirror pod represents it in the API.
-"""
+"""Reads a service's log file for `kubectl logs` on its mirror pod."""
 
 import asyncio
 from collections import deque

@@ -1,7 +1,9 @@
 """Multi-machine clusters: tokens, joining and leaving, and the agent on each machine.
 
 A machine is a control-plane machine or a worker. Each runs an agent, which reports to the Machines
-service, a gRPC service on every control-plane machine. The roster has a record of each machine.
+service, a gRPC service on every control-plane machine. A *server* is such a machine, or the
+`host:port` of that service. The *roster* has a record of each machine. `fencing` explains epochs
+and fenced machines.
 
     core                    the records, their states, and the rules for changing them; start here
     roster                  stores the records in a Secret

@@ -8,14 +8,11 @@ the reply decides what happens before the next request:
     a higher epoch             the cluster was restored: restart the node agent and the proxy
     an error                   log it, and wait a moment
 
-The *epoch* is a number that grows each time that the cluster is restored from a backup.
-
 The agent is ready only once the cluster has accepted its first report. That report completes a
 join, and proves that the machine was not removed. `join`, `up` and the node agent wait for it.
 
-On a control-plane machine, the agent also serves the Machines gRPC service, which answers Sync.
-Such a machine is *fenced* once it learns that the cluster was restored on another machine. Its
-control plane is then stopped, and its agent does not poll, but only tells callers of the restore.
+On a control-plane machine, the agent also serves the Machines gRPC service, which answers Sync. If
+that machine is fenced, its agent does not poll, but only tells callers of the restore.
 """
 
 import asyncio
@@ -117,7 +114,7 @@ async def _sync(
             if reply.removed:
                 log.error("this machine was removed from the cluster; stopping it and its pods")
                 return local.stop_removed(spec)
-            calls.save(spec, request, reply)  # writes the certificates and the list of servers
+            calls.save(spec, request, reply)
             if reply.epoch > spec.epoch:
                 spec = _follow_restore(spec, reply.epoch)
         except TimeoutError:  # `report_now` has interrupted the poll
@@ -128,7 +125,7 @@ async def _sync(
             continue
         servers = list(reply.servers)
         has_reported.set()
-        activation.notify(activation.SERVING)  # tells the supervisor that the agent is ready
+        activation.notify(activation.SERVING)
 
 
 def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:

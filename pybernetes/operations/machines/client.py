@@ -5,8 +5,7 @@ those that must change. An empty certificate in a reply asks for a new key. The 
 the public key in place of that certificate, and keeps using the old key until the new certificate
 arrives.
 
-The file `plan.ROTATION` (rotation.json) travels with the certificates. It records the phase that a
-CA rotation has reached, and empty content means that the file does not exist.
+The file `plan.ROTATION` travels with the certificates. Empty content means that it does not exist.
 """
 
 import asyncio
@@ -38,6 +37,7 @@ CALL_TIMEOUT_S: Final = 10.0
 RETRY_FIRST_S: Final = 0.05
 RETRY_MAX_S: Final = 1.0
 CA: Final = "ca.crt"
+"""The file name of the CA bundle."""
 
 
 class Client:
@@ -129,9 +129,9 @@ def _ensure_next_key(certificate: Path) -> bytes:
 
 
 def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
-    """Write a reply's files: the CA, the certificates, and last the phase of a CA rotation.
+    """Write a reply's servers and files. Raises OSError.
 
-    Raises OSError.
+    The CA comes first, then the certificates, and last the phase of a CA rotation.
     """
     names = (name for name in request.certificates if name in reply.certificates)
     write_order = {CA: -1, plan.ROTATION: 1}  # the certificates come in between

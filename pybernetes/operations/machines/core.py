@@ -10,13 +10,10 @@ A record moves through these states:
     Member      -> MustRejoin   `register`: the cluster was restored on another machine
     MustRejoin  -> Joining      `admit`
 
-Most rules change nothing themselves: they return `Changes`, which the caller stores. Terms:
+Most rules change nothing themselves: they return `Changes`, which the caller stores.
 
-- The *epoch* is a number that grows each time that the cluster is restored from a backup.
-- After a restore, the former control-plane machines must stop serving. Such a machine is
-  *unfenced* until it has learned of the new epoch, and so has stopped its control plane.
-- A *subnet* is the number of a /24 in the pod network.
-- A *store member* is a control-plane machine's replica of the store, which is our etcd.
+After a restore, a former control-plane machine is *unfenced* until it has learned of the new epoch.
+A *subnet* is the number of a /24 in the pod network.
 """
 
 import hashlib

@@ -4,9 +4,6 @@ A cluster's epoch is a number that grows with each restore or recovery. Control-
 exchanging their epochs, with each other and with the machines from before a restore. The side with
 the lower epoch is fenced: it stops its control plane, and keeps its pods and its data until it
 rejoins.
-
-`ClusterSpec` is this machine's configuration, which is saved in cluster.json. A `server` is the
-`host:port` of a machine's gRPC service, which is called Machines.
 """
 
 import os
@@ -50,8 +47,6 @@ class Fence:
 
     def __init__(self, spec: ClusterSpec) -> None:
         self._spec = spec
-        # On a fenced machine, `fenced_epoch` is the higher epoch and `fenced_by` is its server.
-        # Otherwise they are 0 and "".
         self.known = pb.Epoch(
             number=max(spec.epoch, spec.fenced_epoch),
             server=spec.fenced_by or local.own_server(spec),

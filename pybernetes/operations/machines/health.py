@@ -27,7 +27,7 @@ async def problems(spec: ClusterSpec, client: ObjectsClient, machines: Machines)
     async with TaskGroup() as tasks:
         probes = {
             machine.name: tasks.create_task(_probe(spec, machine))
-            for machine in core.servers(machines)  # the control-plane machines
+            for machine in core.servers(machines)
             if machine.report.address not in serving
         }
     return {name: probe.result() for name, probe in probes.items() if probe.result()}

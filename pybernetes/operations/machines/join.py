@@ -4,8 +4,7 @@
    the join token. A machine that rejoins needs no token, and uses the CA that it has.
 2. Call Join on the cluster's Machines service. It returns the cluster's settings and, for a
    control-plane machine, its keys.
-3. The cluster's *epoch* grows when it is restored. If it has grown since this machine's last join,
-   set this machine's old store data aside.
+3. If the cluster's epoch has grown since this machine's last join, set the old store data aside.
 4. On a worker, call Sync to have its certificates issued.
 
 Every step can be repeated. A machine identifies itself by a secret. That is saved before the
@@ -234,11 +233,7 @@ def _prepare_first_sync(spec: ClusterSpec, join_request: pb.JoinRequest) -> pb.S
 
 
 def _retire_old_epoch(spec: ClusterSpec, cluster_epoch: int, target: str) -> ClusterSpec:
-    """If the cluster was restored, stop this machine's old control plane and set its data aside.
-
-    A machine is *fenced* once it has learnt of a higher epoch than its own: its spec records that
-    epoch and who reported it, and its control plane cannot start.
-    """
+    """If the cluster was restored, stop this machine's old control plane and set its data aside."""
     if cluster_epoch < max(spec.epoch, spec.fenced_epoch):
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if cluster_epoch == spec.epoch or spec.worker:

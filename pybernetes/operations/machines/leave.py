@@ -1,8 +1,7 @@
 """Takes a machine out of a multi-machine cluster.
 
 `pybernetes leave` runs on the machine itself, and uses `announce` and `delete_credentials`.
-`pybernetes remove` runs on a control-plane machine, for a machine that is dead. The roster is the
-cluster's list of its machines.
+`pybernetes remove` runs on a control-plane machine, for a machine that is dead.
 """
 
 import asyncio
@@ -30,11 +29,10 @@ PROBE_TIMEOUT_S: Final = 1.0
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     """Notify the cluster that this machine is leaving. Raises ApiError, OSError.
 
-    The cluster cordons the machine's Nodes and removes its member of the replicated store. With
-    `has_stopped`, it also deletes those Nodes and their pods, and revokes the machine's secret.
+    The cluster cordons the machine's Nodes and removes its store member. With `has_stopped`, it
+    also deletes those Nodes and their pods, and revokes the machine's secret.
     """
-    # A server is the address of the gRPC service `Machines` on a control-plane machine. If the
-    # cluster was restored or recovered elsewhere, `fenced_by` is the server that has taken over.
+    # If this machine is fenced, only the server that has taken over counts.
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     # A control-plane machine cannot remove itself, so it skips its own server. A worker has none.
     other_servers = [
@@ -69,7 +67,7 @@ def delete_credentials(spec: ClusterSpec) -> None:
     ):
         file.unlink(missing_ok=True)
     save(replace(spec, environment={}))  # drops the services' saved environment variables
-    (spec.data_dir / local.JOINING).unlink(missing_ok=True)  # the marker of an incomplete join
+    (spec.data_dir / local.JOINING).unlink(missing_ok=True)
 
 
 async def remove(spec: ClusterSpec, name: str, *, force: bool) -> list[PersistentVolume]:
@@ -80,7 +78,7 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> list[Persisten
     if name == spec.machine:
         raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
     async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
-        machines = core.present(await roster.read(client))  # those not yet removed, by ID
+        machines = core.present(await roster.read(client))
         id_by_name = {machine.name: id for id, machine in machines.items()}
         if name not in id_by_name:
             raise ClusterError(

@@ -27,7 +27,7 @@ COLUMNS = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIR
 
 async def observe(spec: ClusterSpec) -> Json:
     """Return a listing: JSON with the key `machines`, or `machines_error` if the call fails."""
-    if spec.fenced_by:  # a restore on another machine has replaced this control plane
+    if spec.fenced_by:
         return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
         reply = await _list(spec)

@@ -2,8 +2,7 @@
 
 They hold its secret, the addresses of the control-plane machines, and markers of its membership.
 Each control-plane machine has two addresses: that of its API server, and that of its Machines
-service, through which machines join and report. A machine is fenced if it has stopped its control
-plane because the cluster was restored elsewhere.
+service.
 """
 
 import os
@@ -107,7 +106,7 @@ def prepare(spec: ClusterSpec) -> None:
 
 
 def require_member(spec: ClusterSpec) -> None:
-    """Raise ClusterError for a machine that must not start."""
+    """Raise ClusterError for a machine that must not start, such as one that was removed."""
     if (spec.data_dir / JOINING).exists():
         raise ClusterError("this machine has not finished joining; run `pybernetes join` again")
     if (spec.data_dir / REMOVED).exists():

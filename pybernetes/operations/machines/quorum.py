@@ -26,8 +26,7 @@ def require_spare_member(spec: ClusterSpec) -> None:
     local_server = local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return
-    # `with_quorum` returns the servers whose store member answers a linearizable read. It takes a
-    # dictionary, of which only the keys, `host:port`, matter here.
+    # The machines' names do not matter here.
     healthy = peers.with_quorum(spec, dict.fromkeys(servers, ""))
     is_healthy = {server: server in healthy for server in servers}
     if would_lose_quorum(local_server, is_healthy):

@@ -3,11 +3,7 @@
 `begin` takes the machine out of service while it may still run. `complete` deletes what is left
 once its pods have stopped. Both steps can be repeated, and raise ApiError.
 
-The roster is the cluster's list of machines. `roster.change` writes the changes that a function
-computes from the current roster, and returns the machines by ID.
-
-The store is our replicated equivalent of etcd; `store` is None if the cluster uses an external
-etcd. A machine's `peer` is the address of its store member, or empty if it has none.
+`store` is None if the cluster uses an external etcd.
 """
 
 from collections.abc import Sequence
@@ -66,7 +62,6 @@ async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -
     if machine.state != core.REMOVED:
         await revoke(client, id, machine.node_names)
         now = timestamps.format(SystemClock().now())
-        # This replaces the machine's record with a tombstone in the state REMOVED.
         await roster.change(client, lambda current: core.forget(current, id, now))
 
 

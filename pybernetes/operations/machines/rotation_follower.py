@@ -1,7 +1,7 @@
 """Follows a key rotation on a control-plane machine, as a task of its machine agent.
 
 The machine that runs `pybernetes rotate` publishes each phase of the rotation, with its keys, in a
-sealed (encrypted) Secret. This module watches that Secret, and installs the keys here.
+Secret (see `cluster.pki.sealing`). This module watches that Secret, and installs the keys here.
 """
 
 import asyncio

@@ -1,11 +1,7 @@
 """Starts the Machines service and its background tasks, in the agent of a control-plane machine.
 
-Machines is the gRPC service through which other machines join the cluster. It records them in the
-*roster*, a Secret. One port serves both gRPC and a plain GET of the CA certificate, which a joining
-machine does not have yet.
-
-After a restore from a backup, the former control-plane machines are *fenced*: they learn
-of the restore, and stop their control planes.
+One port serves both gRPC and a plain GET of the CA certificate, which a joining machine does not
+have yet.
 """
 
 import asyncio
@@ -130,7 +126,7 @@ async def _listen(
     await rpc.start(is_serving=False, binds=False)
 
     async def drain() -> None:
-        rpc.health.end()  # reports NOT_SERVING, and ends the health watches
+        rpc.health.end()
         wake_long_polls()
         await front.drain(DRAIN_S)
         await rpc.drain(DRAIN_S)

@@ -5,14 +5,8 @@ receive the addresses of the control-plane machines and, on a worker, new certif
 removes the caller, and List serves `pybernetes status`. A machine authenticates with a random
 secret, whose hash is its ID.
 
-The *roster* is a Secret with a record of each machine. The pure functions of `core.py`, such as
-`register`, `reported` and `fenced`, return the changes that an event makes to it, and none if it is
-up to date. `roster.change` stores those changes. A *server* is a control-plane machine, and
-`Machine.peer` is the address of its store member, or empty if it has none.
-
-The *epoch* is a number that grows with each restore of the cluster. Servers compare their epochs
-by calling Fence, and one that is behind is *fenced*: it stops its control plane. While a machine
-may still run the control plane of an earlier epoch, `Machine.unfenced` holds its address.
+The rules for the roster are in `core`. Servers compare their epochs by calling Fence; see
+`fencing`.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The text of a join token: ID.SECRET.FINGERPRINT. Pure."""
+"""The text of a join token: ID.SECRET.FINGERPRINT, where FINGERPRINT is that of the CA. Pure."""
 
 import base64
 import hashlib

@@ -1,7 +1,7 @@
 """Creates, lists, revokes and checks the tokens with which machines join a cluster.
 
-A token is `ID.SECRET.FINGERPRINT`; the fingerprint is that of the cluster's CA. Each token has a
-Secret in kube-system that holds only its hash, so reading Secrets reveals no token.
+Each token has a Secret in kube-system that holds only its hash, so reading Secrets reveals no
+token.
 """
 
 import hashlib

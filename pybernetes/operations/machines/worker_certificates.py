@@ -3,10 +3,6 @@
 A worker has no CA key, and its private keys never leave it. It regularly sends its public files:
 certificates or public keys, the CA bundle, and the state of the latest key rotation. The response
 has the files that it must replace.
-
-A key rotation replaces the CA in several phases, which the machines install one after the other.
-The rotation's state is a file (`plan.ROTATION`) that names the current phase. Its serial number
-grows with each phase, and is 0 before the first rotation. `CA` is the CA bundle's file name.
 """
 
 from collections.abc import Mapping

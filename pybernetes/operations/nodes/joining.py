@@ -53,7 +53,7 @@ BINDINGS: Final = {
 }
 """The role and the group of each ClusterRoleBinding that TLS bootstrapping needs, by name."""
 PROXY_LABEL: Final = "pybernetes.io/proxy"
-"""The label on the ClusterRoleBindings of a joined machine's proxy (our kube-proxy).
+"""The label on the ClusterRoleBindings of a joined machine's proxy.
 
 Its value is the ID of the machine's bootstrap token, or the ID of the machine.
 """

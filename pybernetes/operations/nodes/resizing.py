@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
     """Make the supervisor start or stop node agents; return the new spec.
 
-    `spec.nodes` is the wanted number of nodes, and `running` the current number. `supervisor` is
-    the pid of the process that runs the cluster's services. Raises ClusterError.
+    `spec.nodes` is the wanted number of nodes, and `running` the current number. `supervisor` is a
+    pid. Raises ClusterError.
     """
     # Choose ports and issue certificates for the new nodes. Running listeners keep their ports.
     listening = listeners(replace(spec, nodes=running))

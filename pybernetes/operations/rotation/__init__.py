@@ -1,4 +1,5 @@
 """Rotates the CAs and the service account key of a running cluster: `pybernetes rotate`.
 
-Each of the three phases is a state on disk; the services only reload files.
+Each phase is a state on disk (see `cluster.pki.phases`); the services only reload files. Start
+reading at `procedure`.
 """

@@ -1,8 +1,6 @@
 """Finds the objects that still depend on the old keys, as far as the API shows them. Pure.
 
-A rotation replaces the cluster's CA, its ServiceAccount token key, or both (`State.keys`). In the
-phase SIGN, the new keys sign, and the old ones are still trusted. `pybernetes rotate finish` ends
-that trust, which would break the objects found here.
+`pybernetes rotate finish` ends the trust in the old keys, which would break the objects found here.
 """
 
 import base64

@@ -1,9 +1,7 @@
 """Synchronizes a key rotation with the cluster's other machines. A single machine has none.
 
-A rotation advances in phases, each a `State` with a growing serial number. The latest is published
-in a Secret, sealed (encrypted) with the CA's key. The other machines watch that Secret
-(`rotation_follower`), install the phase, and report its serial in the roster, the cluster's list of
-machines. `spec.machine` is this machine's name; it is empty in a single-machine cluster.
+The latest phase is published in a sealed Secret. The other machines install it
+(`machines.rotation_follower`), and report its serial in the roster.
 """
 
 import asyncio
@@ -36,8 +34,7 @@ class Peers:
 
         That is `proposed` or this machine's own, unless another machine has published one first.
         """
-        # Without a phase, `install` finishes an interrupted installation and returns this machine's
-        # current phase.
+        # This also finishes an interrupted installation.
         state = await asyncio.to_thread(rotation_keys.install, self._spec)
         if proposed is not None and proposed.serial > state.serial:
             state = proposed

@@ -4,8 +4,7 @@
 2. SIGN: the new keys sign, and certificates and tokens are reissued. `start` ends here.
 3. DROP: the old keys are no longer trusted. `finish` does this, and ends in DONE.
 
-All machines install a phase before the next begins. Every step can be run again. A step that is
-passed to `_repeat_until_done` returns what it still waits for, or an empty string.
+All machines install a phase before the next begins. Every step can be run again.
 """
 
 import asyncio
@@ -215,7 +214,7 @@ class Procedure:
     async def _remove_extension_trust(self) -> str:
         """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""
         name, namespace = EXTENSION_CONFIG_MAP
-        # `blocks` splits a PEM bundle into certificates, which are compared in binary (DER) form.
+        # The certificates are compared in binary (DER) form.
         dropped_cas = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):
             config_map = await self._client.get(ConfigMap, name, namespace)
@@ -236,7 +235,10 @@ class Procedure:
         return ""
 
     async def _repeat_until_done(self, step: Callable[[], Awaitable[str]]) -> None:
-        """Repeat a step until it returns an empty string. Raises ClusterError at the timeout."""
+        """Repeat a step until it returns an empty string. Raises ClusterError at the timeout.
+
+        Until then, the step returns what it still waits for.
+        """
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         last_reported = ""

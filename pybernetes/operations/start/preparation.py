@@ -1,7 +1,4 @@
-"""Prepares the data directory and the host before `pybernetes up` starts the supervisor.
-
-The supervisor is the process that runs a cluster's services.
-"""
+"""Prepares the data directory and the host before `pybernetes up` starts the supervisor."""
 
 import os
 import socket
@@ -53,16 +50,15 @@ def prepare(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Stop leftover services, choose addresses and ports, and save them in cluster.json.
 
-    `saved` is the spec from cluster.json, or None for a new cluster. `overrides` has the settings
-    that flags gave. The cluster stops when the process `owner` exits. `reserved` has the sockets of
-    a caller that has chosen the CIDRs and ports already.
+    `saved` is None for a new cluster. `overrides` has the settings that flags gave. `reserved` has
+    the sockets of a caller that has chosen the CIDRs and ports already.
 
     Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
     stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
-    local.require_member(spec)  # refuses a machine that is still joining, or was removed
-    spec = preflight.with_node_groups(spec)  # notes whether simulated nodes are autoscaled
+    local.require_member(spec)
+    spec = preflight.with_node_groups(spec)
     spec = _restore_saved_variables(spec)
     spec = _with_transport(spec, overrides)
     # Check for Linux-only settings only now, since the environment may have chosen the transport.
@@ -81,7 +77,6 @@ def prepare(
     else:
         sockets = [*reserved] or networks.reserve_all(spec)
     if not reserved:
-        # Each of these calls appends the sockets that reserve its ports to `sockets`.
         has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
         may_choose_api_port = saved is None and "api_port" not in overrides
         if not has_api_port and may_choose_api_port:
@@ -212,8 +207,8 @@ def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
     agent_pids = [pid for name, pid in running.items() if name.startswith("node-")]
     run_dir.end(agent_pids, grace_s=0)  # on SIGTERM they may be configured to stop their pods
     survivors = (*old_proxy.NAMES, NETWORK)
-    # STOP_ORDER has groups of name prefixes. In that order, leaders can release their Leases,
-    # requests can finish, and the store's leadership can move. A last round stops all the rest.
+    # In this order, leaders can release their Leases, requests can finish, and the store's
+    # leadership can move. A last round stops all the rest.
     any_name = ("",)
     for prefixes in (*STOP_ORDER, any_name):
         pids = [

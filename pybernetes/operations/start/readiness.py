@@ -1,9 +1,4 @@
-"""Waits until a starting cluster is ready, prints its progress, and explains a failure.
-
-The supervisor is the process that runs and restarts the cluster's services, and reports their
-status. In a cluster of several machines, `spec.machine` names this one, and `require_member` raises
-ClusterError if this machine must not run, for example because it was removed.
-"""
+"""Waits until a starting cluster is ready, prints its progress, and explains a failure."""
 
 import time
 from collections.abc import Mapping

@@ -1,9 +1,4 @@
-"""Runs the supervisor of a prepared cluster: in the background, under systemd, or in this process.
-
-The supervisor (`cluster/supervisor.py`) is the process that starts and restarts a cluster's
-services. A *reservation* is a socket that keeps other clusters from taking what this one has
-chosen, such as its network. The *owner* is the PID of a process whose exit stops the cluster.
-"""
+"""Runs a prepared cluster's supervisor: in the background, under systemd, or in this process."""
 
 import os
 import socket
@@ -40,7 +35,6 @@ def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int
     sockets = [control.listen(spec), *sockets]
     main = partial(_supervise_detached, spec, sockets, owner)
     try:
-        # `run_as` calls `main`. On macOS it does so in a new interpreter with this process title.
         pid = forks.fork(partial(forks.run_as, titles.of_supervisor(spec.data_dir), main))
     finally:  # after a KeyboardInterrupt, the fork may exist
         directory_lock.pass_on(spec.data_dir)
@@ -68,8 +62,7 @@ def supervise(
 ) -> int:
     """Run a cluster until SIGTERM; return the exit code.
 
-    `sockets` are its control socket and the reservations from `preparation.prepare`. The cluster
-    also stops when the process `owner` exits.
+    `sockets` are its control socket and the reservations from `preparation.prepare`.
     """
     # First, so that `remains` also finds the fork that issues the certificates.
     set_process_title("pybernetes", titles.of_supervisor(spec.data_dir))

@@ -1,7 +1,7 @@
 """`pybernetes up`: brings a cluster from any state to running, with the requested settings.
 
-`bring_up` applies the flags to the saved spec and validates the result. What follows depends on
-the supervisor, the process that starts and restarts the services:
+`bring_up` applies the flags to the saved spec and validates the result. What follows depends on the
+supervisor:
 
 - No supervisor runs: the cluster is new, is down, or has lost its supervisor. `prepare` chooses
   the cluster's addresses, and a supervisor is started.
@@ -10,14 +10,6 @@ the supervisor, the process that starts and restarts the services:
 
 In both cases, `wait_ready` then waits for the services and the nodes. Up to that wait, `up` holds
 the `directory_lock`, so that it never overlaps with a `down` or another `up`.
-
-A `ClusterSpec` holds a cluster's settings: `saved` is the spec on disk, and `spec` the desired one.
-`spec.machine` is this machine's name in a multi-machine cluster, and otherwise empty.
-`spec.max_nodes` is nonzero if the node autoscaler is on. `NODE_SIZE` and `BACKUP_SCHEDULE` are
-groups of the spec's field names.
-
-The module `launch` keeps a record of the code version and environment with which the cluster was
-started. That record exists from `up` until `down`, even if the supervisor dies.
 """
 
 import os
@@ -94,16 +86,16 @@ def bring_up(
 ) -> ClusterSpec:
     """Start a cluster unless it is running, and print progress until it is ready.
 
-    `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
-    process with the PID `owner` exits. `etcd_files` are TLS files for an external etcd, which
-    replace the saved ones. `force` restarts services even if that loses quorum, and shrinks nodes
-    below their pods' requests. `reserved` are sockets with which the caller has already reserved
-    the cluster's networks and ports. Raises ClusterError.
+    `overrides` are the ClusterSpec fields that flags set. `owner` applies only to a newly started
+    cluster. `etcd_files` are TLS files for an external etcd, which replace the saved ones. `force`
+    restarts services even if that loses quorum, and shrinks nodes below their pods' requests.
+    `reserved` are sockets with which the caller has already reserved the cluster's networks and
+    ports. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
-    systemd.before_up(directory, owner)  # acts only if the cluster is installed under systemd
+    systemd.before_up(directory, owner)
     with directory_lock.held(directory):
         wait_until_stopped(directory)
         saved = load(directory)
@@ -154,7 +146,6 @@ def _start_or_update(
         require_spare_member(saved)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
     spec, supervisor_pid = _prepare_and_start(spec, saved, request, reserved)
-    # If the wait fails because a signal has killed the supervisor, that signal is reported.
     with control.reporting_signal(supervisor_pid):
         wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
     if saved and saved.nodes > spec.nodes and not spec.max_nodes:
@@ -189,10 +180,10 @@ def _update_running_cluster(
     # All checks come first, so that a refused command changes nothing.
     if runs_old_code and not request.force:
         require_spare_member(saved)
-    local.require_member(spec)  # refuses a machine that is still joining, or was removed
+    local.require_member(spec)
     _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
-    store_data.check(spec)  # a quorum of store members must still have their data
+    store_data.check(spec)
     if must_resize and not request.force:
         # The check may start gRPC threads, after which this process could not fork services.
         forks.check_in_fork(partial(node_sizes.require_fit, spec))
@@ -335,7 +326,7 @@ def _desired_spec(
     validate(spec)
     if saved:
         networks.refuse_unreachable_services(saved, spec)
-    spec = platforms.adapted(spec)  # changes nothing on Linux
+    spec = platforms.adapted(spec)
     preflight.check_flags(spec, overrides)
     if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:
         from ..backup import settings

@@ -25,14 +25,14 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             _stop_in_order(spec, remove_pods=remove_pods)
         finally:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
-        launch.forget(spec)  # deletes the record of how the cluster was started
+        launch.forget(spec)
 
 
 def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
     """Have the supervisor stop the cluster, or do that in its place."""
     supervisor = run_dir.locked_by(spec.run)
     if remove_pods:
-        run_dir.discard_pods(spec.run)  # leaves a marker for the process that stops the pods
+        run_dir.discard_pods(spec.run)
     elif supervisor and not launch.is_current(spec):
         # The cluster may run an older release, whose supervisor would remove the pods on SIGTERM.
         # So kill it at once.

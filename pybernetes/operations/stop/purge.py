@@ -22,7 +22,7 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
 
     entries = leftover_files.entries(directory)
     require_no_mounts(*entries)
-    systemd.remove(directory)  # the cluster's systemd unit, if it has one
+    systemd.remove(directory)
     marker = directory / leftover_files.PURGED
     _mark_as_purged(marker)
     # cluster.json last, so that a purge can also be repeated if a full disk has refused the marker

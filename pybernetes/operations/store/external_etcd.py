@@ -93,7 +93,6 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
     except OSError as error:
         problem = f"check {', '.join(FLAGS.values())}: {error}"
     if problem:
-        # Make the commands that the message suggests refer to this cluster.
         problem = hints.for_cluster(problem, spec.data_dir)
         print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
     return 1 if problem else 0

@@ -1,9 +1,9 @@
 """Gives a rootless cluster a cgroup of its own, so that it can enforce the limits of pods.
 
-The supervisor, which is the parent of the cluster's processes, asks the user's systemd instance to
-move it into a delegated scope. There its nodes may create cgroups. If the user has lingering
-(`loginctl enable-linger`), the scope outlives the login. systemd removes the scope and its cgroups
-when the last process has exited. Source: org.freedesktop.systemd1(5).
+The supervisor asks the user's systemd instance to move it into a delegated scope. There its nodes
+may create cgroups. If the user has lingering (`loginctl enable-linger`), the scope outlives the
+login. systemd removes the scope and its cgroups when the last process has exited. Source:
+org.freedesktop.systemd1(5).
 """
 
 import os

@@ -1,8 +1,7 @@
 """Starts and stops the supervisor of an installed cluster through systemd.
 
-The supervisor is the process that runs a cluster's components. A cluster is "installed" if
-`pybernetes install` has given it a systemd unit, which is called "the service" here. A `directory`
-is always the cluster's data directory.
+A cluster is "installed" if `pybernetes install` has given it a systemd unit, which is called "the
+service" here. A `directory` is always the cluster's data directory.
 
 systemd may restart a killed supervisor at any time. So the service takes the `directory_lock`, as
 the commands do.
@@ -105,8 +104,8 @@ def before_up(directory: Path, owner: int | None) -> None:
             f"--owner: {unit_file.name} runs this cluster; see `pybernetes uninstall`"
         )
     require_root_only(directory)
-    # `locked_by` returns the PID of a running supervisor. The service cannot be started if this
-    # process holds the directory's lock already, because it would wait for that lock.
+    # The service cannot be started if this process holds the directory's lock already, because it
+    # would wait for that lock.
     if not directory_lock.is_held(directory) and run_dir.locked_by(directory / "run") is not None:
         systemctl("start", unit_file.name)  # no effect if it is active
 
