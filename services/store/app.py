@@ -1,7 +1,4 @@
-"""Creates the parts of pybernetes-store, connects them and starts their tasks.
-
-The store is an etcd-compatible server. Its *replica* is this member's Raft node with its data.
-"""
+"""Creates the parts of pybernetes-store, connects them and starts their tasks."""
 
 import asyncio
 import random

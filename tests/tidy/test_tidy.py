@@ -17,6 +17,9 @@ FUNCTION_LINES_MAX = 70
 FILE_BYTES_MAX = 500_000
 SERVICES = ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 GENERATED = ("pybernetes/rpc/", "pybernetes/api/", "pybernetes/schema/protos/")
+LONG_FILES_ALLOWED = {
+    "services/store/raft/engine.py": "one state machine, whose three roles share all their state",
+}
 CATCH_ALL_ALLOWED = {
     "pybernetes/cli/explore.py": "the command's outermost frame: exit code 1 means findings",
     "pybernetes/testbed/cluster_worker.py": "a worker reports why its cluster failed to the pool",
@@ -111,9 +114,10 @@ def outline(path: str) -> Outline:
     return result
 
 
-def test_no_file_exceeds_the_line_limit() -> None:
+def test_only_the_listed_files_exceed_the_line_limit() -> None:
     sizes = {path: len((ROOT / path).read_text().splitlines()) for path in source_files()}
-    assert {path: size for path, size in sizes.items() if size > LINES_MAX} == {}
+    too_long = {path for path, size in sizes.items() if size > LINES_MAX}
+    assert too_long == set(LONG_FILES_ALLOWED)
 
 
 @pytest.mark.core

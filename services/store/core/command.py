@@ -1,6 +1,6 @@
 """The commands of the store's replicated state machine, and their encoding for the Raft log.
 
-The store is this project's etcd, and most commands and fields mirror etcd's gRPC requests.
+Most commands and fields mirror etcd's gRPC requests.
 
 The first byte of an encoded command is the version of the format, so that a member rejects a
 command of another version instead of misreading it.

@@ -1,4 +1,4 @@
-"""Hashes with which the members of the store (our etcd) check that they hold the same data.
+"""Hashes with which the members check that they hold the same data.
 
 As in etcd, the hash of a revision covers the keys that were live at the compacted revision and
 every later write up to that revision. It does not depend on how many of the compacted records a

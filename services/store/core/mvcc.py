@@ -206,7 +206,10 @@ class Mvcc:
         self.compact_revision = revision
 
     def sweep(self, limit: int) -> bool:
-        """Free up to `limit` compacted writes; return whether more remain."""
+        """Free up to `limit` compacted writes; return whether more can be freed at once.
+
+        While a reader holds the history, none can, although `is_compacting` stays true.
+        """
         if self._hold_count:
             return False
         history = self._history

@@ -1,8 +1,4 @@
-"""Filters and sorts the result of a `Range`, etcd's read request, and evaluates `Compare`s.
-
-A `Compare` is a condition of an etcd transaction. As in etcd's API, its `target` is the field to
-compare, and its `result` is the operator.
-"""
+"""Filters and sorts the result of a `Range`, and evaluates a transaction's `Compare`s."""
 
 import operator
 from collections.abc import Callable

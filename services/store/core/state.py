@@ -1,15 +1,12 @@
-"""The replicated state of the store (our etcd): what each command does to keys and leases.
-
-This module does no I/O. `mvcc` is the multi-version key space: the keys and their history.
+"""The replicated state of the store: what each command does to keys and leases.
 
 `apply` never raises for a bad request: the error is returned as the result, the same on every
 member. All checks run before the first write. `mvcc.begin` starts the next revision, so a command
 calls it once, and only if it writes.
 
 Each type of command has a handler in `_HANDLERS`. While an alarm is active or authentication is
-enabled, the handlers are wrapped in checks; otherwise those cost nothing. The command `As` wraps
-another command with the user who sent it. With authentication enabled, a command without that
-wrapper runs as the anonymous user.
+enabled, the handlers are wrapped in checks; otherwise those cost nothing. With authentication
+enabled, a command that is not wrapped in `As` runs as the anonymous user.
 
 A transaction's *path* lists whether its comparisons hold, followed by the same for each nested
 transaction that runs. `[True, False]` takes the success branch, and the failure branch of the one

@@ -1,8 +1,4 @@
-"""The store with one caller's permissions enforced, once etcd authentication is enabled.
-
-`node` is this member's Raft node, and `machine.state` its copy of the replicated state.
-`node.read_barrier()` waits until that copy has every write that was committed before the call.
-"""
+"""The store with one caller's permissions enforced, once etcd authentication is enabled."""
 
 import asyncio
 import random

@@ -1,8 +1,4 @@
-"""The store's interface for servicers: replicated writes, linearizable reads and headers.
-
-The store is this project's etcd. `node` is a member's Raft node, and `machine` its replicated state
-machine. `space` tracks the room on its disk. An `As` wraps a command with the user who runs it.
-"""
+"""The store's interface for servicers: replicated writes, linearizable reads and headers."""
 
 from pathlib import Path
 from typing import NoReturn

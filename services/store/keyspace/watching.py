@@ -1,14 +1,11 @@
 """Delivers writes to watch streams; each event is encoded once and shared by its watchers.
 
 A `Stream` is one client's Watch call, which can have many watchers. The `Hub` gets every write, and
-pushes it to the *synced* watchers: those that have had all earlier events.
+pushes it to the synced watchers (see `core.watch`).
 
 A response is sent at once if possible. Otherwise it waits in the stream's outbox. When the outbox
-is full, a watcher becomes *unsynced*: it gets no more pushes, and reads the missed writes from the
+is full, a watcher becomes unsynced: it gets no more pushes, and reads the missed writes from the
 store's history once the outbox is empty.
-
-As in etcd, a *progress* response has no events, and tells the client which revision it has reached.
-A *fragment* is one part of a response that was split because of its size.
 """
 
 import asyncio

@@ -4,9 +4,6 @@ Messages are built by hand here, and only here: the generated classes would deco
 every record of a list once more. Each function names the message that it writes.
 
 In protobuf, a field is its tag, and then either a varint, or a varint length and that many bytes.
-A record is a stored `KeyValue`. Its `wire` attribute holds it encoded as a whole field with the
-number 2, as `RangeResponse.kvs`, `PutResponse.prev_kv` and `Event.kv` need. Its `as_field_3()`
-returns the same with the number 3, for `Event.prev_kv` and `DeleteRangeResponse.prev_kvs`.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,13 +1,4 @@
-"""A member of the store (our etcd) without its client API.
-
-`Replica` connects the parts, and starts their background tasks. The `Journal` is the Raft log on
-disk, the `Node` runs Raft with the `Peers`, and the `Machine` applies committed commands to the
-state. `Transfers` sends and installs snapshots. The client API reads and writes through the
-`Store`, and watches through the `Hub`.
-
-The `owner` is the record in the data directory that says which cluster and member it belongs to.
-The `Origin` has that record and, for a joining member, the `known_members` that the cluster sent.
-"""
+"""A member without its client API: `Replica` connects the parts, and starts their tasks."""
 
 import asyncio
 import random

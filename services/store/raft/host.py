@@ -1,7 +1,6 @@
 """The interfaces through which the Raft engine and node call their surroundings.
 
-The *engine* implements the Raft protocol. The *node* runs the engine, and is its `Host`. The other
-interfaces are implemented in `peers.py`, `machine.py` and `transfer.py`.
+The node is the engine's `Host`. `peers`, `machine` and `transfer` implement the other interfaces.
 """
 
 from typing import Protocol, TypeVar
@@ -23,10 +22,7 @@ class Host(Protocol):
         """Apply the newly committed entries."""
 
     def on_round(self, round: int) -> None:
-        """Handle a quorum's confirmation, in the numbered round, that this member still leads.
-
-        Linearizable reads wait for such a round (Raft's ReadIndex).
-        """
+        """Handle a quorum's confirmation, in the numbered round, that this member still leads."""
 
     def on_snapshot_needed(self, peer: str) -> None:
         """Handle a peer that needs entries which have been compacted from the log."""

@@ -4,8 +4,7 @@ Entries are readable at once and durable later: everything added while the disk 
 in one batch. Terms and votes are durable on return. The first entry in memory is a sentinel with an
 empty command: it stands for the last entry that was dropped because a snapshot covers it.
 
-An "index" is an entry's number in the Raft log; a "position" is its place in the list in memory.
-The WAL consists of files called segments. pysyncobj is the Raft library that uses this class.
+An *index* is an entry's number in the Raft log; a *position* is its place in the list in memory.
 """
 
 import asyncio
@@ -198,6 +197,7 @@ class Journal:
     def add(self, command: bytes, index: int, term: int) -> None:
         """Append an entry; `on_synced` is called when it, or a later one, is durable."""
         assert index == self.last_index + 1, (index, self.last_index)
+        assert term >= self._entries[-1][_TERM], f"entry {index} goes back to term {term}"
         self._entries.append((command, index, term))
         self.bytes += len(command)
         self._record(Record(Kind.ENTRY, index, term, command))
@@ -263,6 +263,9 @@ class Journal:
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:
         """Persist a term and a vote; durable on return, as later messages depend on them."""
+        assert term >= self._term, f"term {term} follows {self._term}"
+        if term == self._term and self._vote:
+            assert vote == self._vote, f"a second vote in term {term}"
         self._term = term
         self._vote = vote or ""
         self._record(Record(Kind.VOTE, 0, term, self._vote.encode()))

@@ -12,8 +12,7 @@ its log, sockets and clock, and this module substitutes ours:
 For example, `_send_entries(peer, 7, 9)` exposes only the entries 7 to 9. pysyncobj then sends all
 that it sees after entry 7, and so builds one AppendEntries with 8 and 9, however long the log is.
 
-`engine.Engine` and its roles subclass `Library`, call its underscored methods and filter its
-messages. docs/store.md lists every defect of pysyncobj that they work around.
+`engine.Engine` subclasses `Library`, calls its underscored methods and filters its messages.
 """
 
 import math
@@ -83,9 +82,16 @@ class _Log(list[Entry]):
     pysyncobj calls these methods, which is why they have its names.
     """
 
-    def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        host: Host,
+        on_commit: Callable[[int], None],
+        truncate: Callable[[int], None],
+    ) -> None:
         self._journal = journal
         self._host = host
+        self._truncate = truncate
         self.setCurrentTerm = journal.setCurrentTerm
         self.setRaftCommitIndex = on_commit
 
@@ -96,7 +102,7 @@ class _Log(list[Entry]):
 
     def deleteEntriesFrom(self, position: int) -> None:
         _, index, _ = self[position]
-        self._journal.truncate(index)
+        self._truncate(index)
         del self[position:]
 
     def onOneSecondTimer(self) -> None:
@@ -150,7 +156,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         )
         transport = Transport(self, _node(name), ())
         transport.send = self._translate
-        self._log = _Log(journal, host, self._on_commit)
+        self._log = _Log(journal, host, on_commit=self._on_commit, truncate=self._truncate)
         self._expose(journal.last_index, journal.last_index)
         super().__init__(_node(name), (), settings, transport=transport)
         # pysyncobj has started with a log and a state of its own. Replace them with the journal's.
@@ -193,7 +199,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         return self.is_leader and self.commit_index >= self.__noopIDx
 
     @property
-    def has_applied_own(self) -> bool:
+    def has_applied_in_own_term(self) -> bool:
         """Whether this member is the leader and has applied an entry of its own term."""
         return self.is_leader and self.applied_index >= self.__noopIDx
 
@@ -260,8 +266,16 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
             self._host.on_commit()
 
     def _set_commit(self, index: int) -> None:
+        assert self.commit_index < index <= self._journal.last_index, (self.commit_index, index)
+        if self.is_leader:
+            assert self._journal.term_at(index) == self.term, f"entry {index} is of another term"
         self.commit_index = index
         self.__raftCommitIndex = max(self.__raftCommitIndex, index)
+
+    def _truncate(self, index: int) -> None:
+        assert not self.is_leader
+        assert index > self.commit_index, f"entry {index} is committed"
+        self._journal.truncate(index)
 
     # Calls into pysyncobj.
 

@@ -1,7 +1,6 @@
 """The replicated state machine: applies committed commands and notifies watchers.
 
-`state.mvcc` is the key space with its history of writes. A compaction only marks old writes as
-garbage. To "sweep" is to free them, which `run` does in the background.
+In the background, `run` sweeps what compactions have left (see `core.mvcc`).
 """
 
 import asyncio
@@ -70,9 +69,8 @@ class Machine:
         while True:
             await self._sweep_due.wait()
             self._sweep_due.clear()
-            # `sweep` returns whether it can free more at once. While a reader pins the history, it
-            # returns False although compacted writes remain (`is_compacting`).
-            if self.state.mvcc.sweep(SWEEP_WRITES):
+            can_free_more = self.state.mvcc.sweep(SWEEP_WRITES)
+            if can_free_more:
                 self._sweep_due.set()
             elif not self.state.mvcc.is_compacting:
                 self._swept.set()

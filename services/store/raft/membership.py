@@ -1,6 +1,5 @@
 """Tracks which members form the Raft group, and defines the payloads of log entries.
 
-The *engine* runs the Raft algorithm, on top of the pysyncobj library, and the *journal* is its log.
 An entry is first *stored* in the log, and *applied* to the state once it is committed.
 
 The members *in effect* are those that the engine counts for a quorum. They change in two ways:
@@ -100,18 +99,16 @@ class Membership:
         appended more entries, B's log could be the shorter one, and A would refuse that vote.
         """
         engine = self._engine
-        # `has_applied_own` means that the leader has applied an entry of its own term.
-        has_inherited_change = bool(self._unapplied_changes) and not engine.has_applied_own
+        has_inherited_change = bool(self._unapplied_changes) and not engine.has_applied_in_own_term
         return engine.is_leader and engine.transferee is None and not has_inherited_change
 
     def may_change(self) -> bool:
         """Return whether a change may be appended.
 
-        All earlier changes must be applied, and so must an entry of this leader's own term
-        (`has_applied_own`).
+        All earlier changes must be applied, and so must an entry of this leader's own term.
         """
         engine = self._engine
-        return engine.has_applied_own and not self._unapplied_changes
+        return engine.has_applied_in_own_term and not self._unapplied_changes
 
     def newest_up_to(self, index: int) -> int:
         """Return the index of the newest unapplied change up to `index`, or 0."""

@@ -1,8 +1,6 @@
 """The Raft messages between store members, and their framing: a length, then MessagePack.
 
-ReadIndex is Raft's protocol for consistent reads: the leader first confirms with a numbered *round*
-of heartbeats that it still leads. A `sequence` is the number that a sender gives its request, and
-the response repeats it.
+A `sequence` is the number that a sender gives its request, and the response repeats it.
 """
 
 from collections.abc import Callable

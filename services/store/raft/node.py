@@ -1,7 +1,7 @@
 """A running Raft member: it proposes commands, confirms reads and applies committed entries.
 
-`keyspace.Store` calls `propose` and `read_barrier`. The Raft protocol itself is in `Engine`, which
-calls the `on_` methods here, as do the connections to the peers.
+`keyspace.Store` calls `propose` and `read_barrier`. The engine and the connections to the peers
+call the `on_` methods.
 
 Any member accepts requests; followers forward them to the leader. A command is tagged with its
 proposing member and a sequence number, and *every* member applies it. The proposer therefore gets
@@ -161,7 +161,7 @@ class Node(Generic[Outcome]):
             was_idle = not self._has_work.is_set()
             await self._has_work.wait()
             self._has_work.clear()
-            self.queue.flush()  # appends the queued proposals to the log
+            self.queue.flush()
             # A single member may sync its log right here, which is faster than in a thread. With
             # peers, that would delay sending the entries to them.
             if self.engine.is_alone:
@@ -169,9 +169,9 @@ class Node(Generic[Outcome]):
                 # With one writer and no readers, a slower sync may block the event loop too.
                 is_only_client = was_idle and not has_readers and len(self._pending) == 1
                 self._journal.write_inline(is_only_client=is_only_client)
-            self._reads.start_round()  # has a quorum confirm the leader, if reads are waiting
+            self._reads.start_round()
             self._apply_committed()
-            self.commit_notices.notify()  # tells the followers of a new commit index
+            self.commit_notices.notify()
             await asyncio.sleep(0)
 
     async def run_clock(self) -> None:
@@ -341,7 +341,6 @@ class Node(Generic[Outcome]):
             command_count = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
         elif kind == CHANGE:
             command_count = self._apply_batch(decode(command).batch)
-        # `members()` returns the same tuple object for as long as the membership is unchanged.
         if kind == CHANGE or self._machine.members() is not self._applied_members:
             self._applied_members = self._machine.members()
             self.membership.on_applied(index)

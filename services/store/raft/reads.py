@@ -3,7 +3,7 @@
 A read must see every write that was committed before it began, so it first waits in `barrier`:
 
 1. The leader notes its commit index, the *read index*.
-2. A *round* of heartbeats confirms that a quorum still follows this leader. On a follower, a round
+2. A round of heartbeats confirms that a quorum still follows this leader. On a follower, a round
    is a request to the leader, which takes these two steps and responds with the read index.
 3. The member applies its log up to the read index.
 

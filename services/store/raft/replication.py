@@ -1,7 +1,6 @@
-"""The parts of Raft's log replication that the library pysyncobj lacks.
+"""The parts of Raft's log replication that pysyncobj lacks, as pure functions.
 
-These are deduplication, conflict hints and flow control. `Engine` calls these pure functions. The
-`Journal` is this member's log, and an entry is a tuple of command, index and term.
+These are deduplication, conflict hints and flow control.
 """
 
 from .journal import Journal
@@ -18,8 +17,8 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
     entries = append.entries
     if previous_index < commit_index:
         match_index = commit_index
-        # Committed entries are skipped. This loop only asserts that the leader agrees on them;
-        # `term_at` is None for an entry that is no longer in the log.
+        # Committed entries are skipped. This loop only asserts that the leader agrees on those
+        # that are still in the log.
         previous_entry = [(b"", previous_index, append.previous_term)] if previous_index else []
         for _, index, term in (*previous_entry, *entries[: match_index - previous_index]):
             assert journal.term_at(index) in (None, term), f"committed entry {index} differs"

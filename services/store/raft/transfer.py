@@ -4,10 +4,6 @@ The leader sends the first chunk. The follower then drives the transfer by reque
 so a lost chunk or a restart by the leader costs nothing. A complete snapshot is verified and
 decoded in a thread before it is installed. The task `run` does all taking and installing; the other
 methods only wake it.
-
-`Engine` is the Raft protocol, `Journal` its log, and `Machine` the state to which entries are
-applied. A snapshot's `Head` has the index and term of the last entry that it covers. `writing` is a
-context manager that turns an OSError into DiskFailed.
 """
 
 import asyncio

@@ -1,10 +1,7 @@
 """etcd's Election service (v3electionpb.Election), with which clients elect one of themselves.
 
 It has nothing to do with the store's own Raft elections.
-
-Each candidate is a key under the election's name, attached to the client's lease. The "first"
-candidate, whose key was created at the lowest revision, is the leader. `Candidates` manages these
-keys. `maps_errors` turns a StoreError into a gRPC status.
+The first of the `Candidates` is the leader.
 """
 
 from collections.abc import AsyncGenerator

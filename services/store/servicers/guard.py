@@ -1,8 +1,8 @@
 """Authenticates the callers of the store's gRPC services, once etcd authentication is enabled.
 
 While it is disabled, one servicer handles all calls. While it is enabled, each call gets a new
-servicer, built on an `AuthorizedStore`: a view of the store with that caller's permissions. So the
-servicers need not know about authentication.
+servicer, built on that caller's `AuthorizedStore`. So the servicers
+need not know about authentication.
 """
 
 import inspect

@@ -1,8 +1,4 @@
-"""etcd's KV service (etcdserverpb.KV): converts each request to a command, and runs it.
-
-A command is the store's own form of a request. `check` raises if it is invalid, and `maps_errors`
-turns the store's exceptions into gRPC statuses.
-"""
+"""etcd's KV service (etcdserverpb.KV): converts each request to a command, and runs it."""
 
 from typing import Any
 

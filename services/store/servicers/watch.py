@@ -1,7 +1,7 @@
 """etcd's Watch service (etcdserverpb.Watch).
 
-The `Hub` holds all watches of this store member. Each gRPC call opens a `Stream` on it, passes the
-client's requests to that stream, and sends the responses that it produces.
+Each gRPC call opens a `Stream` on the `Hub`, passes the client's requests to that stream, and sends
+the responses that it produces.
 """
 
 from collections.abc import AsyncIterator

@@ -1,8 +1,5 @@
 """Writes and reads the snapshot files of a store member, a chunk at a time.
 
-A snapshot holds the member's `State` as of one Raft log entry, which `index` and `term` identify.
-Its `Head` has that position and all state except the keys.
-
 A snapshot is written to a file that ends in ".new", and renamed to INDEX-TERM.snap once it is
 durable. Only then may the caller compact the log. The member keeps serving during the write.
 """

@@ -1,5 +1,7 @@
 """Raft's safety and liveness rules, one per test, on a single engine."""
 
+import pytest
+
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, ELECTION_MIN_S
 from pybernetes.services.store.raft.messages import (
     Ack,
@@ -352,3 +354,29 @@ def test_higher_id_wins_simultaneous_pre_votes() -> None:
     assert member.engine.term == 0
     member.become_candidate("b")
     assert member.engine.term == 1
+
+
+# Invariants: a peer that breaks one stops this member.
+
+
+def test_leader_stops_if_a_follower_acknowledges_an_entry_that_was_never_sent() -> None:
+    member = EngineHarness("b", "c")
+    member.become_leader("b")
+    with pytest.raises(AssertionError, match="b is ahead of its leader"):
+        member.receive_ack("b", member.journal.last_index + 1)
+
+
+def test_leader_stops_if_a_follower_echoes_a_round_that_has_not_started() -> None:
+    member = EngineHarness("b", "c")
+    member.become_leader("b")
+    with pytest.raises(AssertionError, match="b echoes round 1"):
+        member.receive_ack("b", 2, round=1)
+    assert member.rounds == []
+
+
+def test_follower_stops_rather_than_replace_committed_entries_by_a_snapshot() -> None:
+    member = follower(1, 1, term=1)
+    member.receive("b", Append(1, 3, 1, [], 3, 0))
+    with pytest.raises(AssertionError, match="would replace committed entries"):
+        member.engine.install("b", index=2, term=1)
+    assert member.journal.last_index == 3

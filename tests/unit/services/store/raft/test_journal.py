@@ -50,3 +50,18 @@ def test_slower_syncs_block_the_event_loop_only_for_a_single_client(
 
 def test_entries_that_were_synced_with_a_vote_are_reported() -> None:
     assert reports_after(lambda journal: journal.setCurrentTerm(1, "a")) == [2]
+
+
+@pytest.mark.parametrize(
+    ("term", "vote", "error"),
+    [(1, None, "term 1 follows 2"), (2, "c", "a second vote"), (2, None, "a second vote")],
+)
+def test_a_term_never_decreases_and_its_vote_never_changes(term, vote, error) -> None:
+    async def main(rng: random.Random) -> tuple[int, str | None]:
+        journal = Journal(Medium(rng).mount(), Path("/wal"))
+        journal.setCurrentTerm(2, "b")
+        with pytest.raises(AssertionError, match=error):
+            journal.setCurrentTerm(term, vote)
+        return journal.getCurrentTerm(), journal.getVotedForNodeId()
+
+    assert simulate(main, seed=1) == (2, "b")

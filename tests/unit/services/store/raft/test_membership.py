@@ -19,7 +19,7 @@ class FakeEngine:
     """The part of an engine that `Membership` uses."""
 
     def __init__(self) -> None:
-        self.has_applied_own = True
+        self.has_applied_in_own_term = True
         self.applied_index = 1
         self.voters: tuple[str, ...] = ()
         self.learners: tuple[str, ...] = ()
@@ -137,7 +137,7 @@ def test_rejected_change_does_not_block_the_next(world: Harness) -> None:
 
 
 def test_leader_must_apply_an_entry_of_its_term_before_a_change(world: Harness) -> None:
-    world.engine.has_applied_own = False
+    world.engine.has_applied_in_own_term = False
     assert not world.membership.may_change()
 
 
