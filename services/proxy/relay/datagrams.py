@@ -1,10 +1,6 @@
 """UDP proxying: each client gets its own socket to its backend, until an idle timeout.
 
-Each such pairing is a flow. A datagram that a socket cannot take immediately is dropped.
-
-A *front* is a socket on which clients reach a Service port, and its `Balancer` chooses among the
-backends. `Load` counts the open flows of each backend. `Outliers` makes the balancers skip a failed
-backend for a while. `Network` creates the sockets, and excludes backends that NetworkPolicies deny.
+Each such pairing is a *flow*. A datagram that a socket cannot take immediately is dropped.
 """
 
 import asyncio

@@ -85,6 +85,7 @@ class Dialer:
 
     def connect(self, dial: Dial, last_error: int = NO_BACKEND) -> None:
         """Begin the next attempt, or fail with `last_error` if no backend is left."""
+        assert dial.backend_side is None, "the previous attempt still runs"
         network = self._owner.network
         now_s = self._loop.time()
         backend = None

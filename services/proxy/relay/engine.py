@@ -1,7 +1,7 @@
 """The TCP relay: accepts clients, pairs them with backends, and dispatches socket events.
 
-A relayed connection has two *sides*, the client's socket and the backend's. All sockets are in one
-epoll, which the asyncio loop watches; the handling of one batch of its events is a *turn*.
+All sockets are in one epoll, which the asyncio loop watches. The handling of one batch of its
+events is a *turn*.
 
 The aim is that neither end notices the relay. A connection passes through four parts:
 
@@ -155,7 +155,7 @@ class Engine:
         """Stop listening everywhere and return once the last connection has ended."""
         for listener in list(self._listeners.values()):
             self.close(listener.sock)
-        await self._streams.idle.wait()
+        await self._streams.wait_until_idle()
 
     # -- node faults
 
@@ -247,21 +247,15 @@ class Engine:
             self._crashed.set_exception(error)
 
     def _handle_events(self) -> None:
-        streams = self._streams
         if self._next_turn is not None:
             self._next_turn.cancel()
             self._next_turn = None
         for fd, events in self._epoll.poll(0, EVENTS_MAX):
             self._dispatch(fd, events)
-        # Sides that stopped with data left to read get no new event, as epoll is edge-triggered.
-        if streams.unfinished:
-            unfinished = streams.unfinished
-            streams.unfinished = {}
-            for side in unfinished:
-                streams.pump(side, until_empty=True)
-        if streams.unfinished:
+        has_unfinished = self._streams.pump_unfinished()
+        if has_unfinished:
             self._next_turn = self._loop.call_soon(self.turn)
-        if streams.awaited:
+        if self._streams.has_awaited:
             assert self.silences is not None
             self.silences.check_soon()
 
@@ -289,7 +283,7 @@ class Engine:
         if events & OUT and (side.pending is not None or side.piped_bytes):
             self._streams.flush(side)
         if events & READ_EVENTS:
-            side.is_ending = (events & (RDHUP | ERR)) == RDHUP  # a FIN, and no error
+            side.has_received_fin = (events & (RDHUP | ERR)) == RDHUP  # a FIN, and no error
             self._streams.pump(side, until_empty=bool(events & (RDHUP | HUP | ERR)))
 
     # -- connection setup
@@ -358,6 +352,8 @@ class Engine:
         backend_side = dial.backend_side
         assert client is not None
         assert backend_side is not None
+        assert dial.is_connected
+        assert client.peer is None, "the client has a backend already"
         backend_side.dial = None
         backend_side.peer = client
         client.peer = backend_side
@@ -403,10 +399,7 @@ class Engine:
         """Close every descriptor."""
         for listener in list(self._listeners.values()):
             self._close_listener(listener.sock)
-        for side in self.sides():
-            self._streams.reset(side)
-        self._streams.close_sockets()
+        self._streams.close()
         if self._next_turn is not None:
             self._next_turn.cancel()
-        self._streams.pipes.close()
         self._epoll.close()

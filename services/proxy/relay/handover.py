@@ -6,9 +6,6 @@
    binding its own once its caches have synced. Both accept from the same queues.
 3. The new proxy sends DONE. The old one stops accepting, finishes its connections, and exits.
 
-`Bound` is a proxy's collection of listening sockets. An inherited one is "claimed" when a listener
-of the new proxy takes it.
-
 If the new proxy dies before DONE, the old one keeps serving, and the next one starts at step 1.
 The two proxies are different releases, so the messages must stay compatible. The old proxy's
 package has been replaced on disk, so the code for its side must not use lazy imports.

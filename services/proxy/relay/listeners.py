@@ -1,14 +1,8 @@
 """Opens and closes listening sockets to match the routing table.
 
-The table is the desired state and the sockets are the actual state. Each route has a frontend: the
-IP, port and protocol that clients connect to. A frontend that cannot be bound (its port is in use)
-is reported once and retried until it succeeds or leaves the table.
-
-A frontend has one socket for each of its *places*: an address and port in a network namespace. The
-`Engine` relays TCP connections, and `Datagrams` relays UDP.
-
-A frontend (`Front`) also has a `Balancer`, which chooses a backend for each connection. All
-balancers share `Load`, which tracks how busy backends are, and `Outliers`, which tracks failures.
+The table is the desired state and the sockets are the actual state. A frontend has one `Balancer`,
+and a socket for each of its `Place`s. A frontend that cannot be bound (its port is in use) is
+reported once and retried until it succeeds or leaves the table.
 """
 
 import asyncio

@@ -102,7 +102,7 @@ class Silences:
         self._schedule_sweep()
 
     def check_soon(self) -> None:
-        """Look at `Streams.awaited` and the doubted sides: now, or CHECK_MS after the last time."""
+        """Look at the awaited and the doubted sides: now, or CHECK_MS after the last time."""
         if not self._is_check_scheduled:
             self._check(is_after_pause=True)
 
@@ -121,8 +121,7 @@ class Silences:
         )
         if is_found_by_probe and peer.is_on_wire and not queued_bytes(side.sock, termios.FIONREAD):
             close_silently_later(peer.sock)
-            self._streams.close_side(side)
-            self._streams.close_side(peer)
+            self._streams.close_connection(side)
 
     def before_cut(self, side: Side) -> None:
         """Forget the doubt about a side. It gets no probes while a node fault cuts it."""
@@ -148,28 +147,26 @@ class Silences:
 
         Checks repeat while there is work. With `is_after_pause`, this is the first of a series.
         """
-        self._is_check_scheduled = bool(self._doubted or self._streams.awaited)
+        self._is_check_scheduled = bool(self._doubted) or self._streams.has_awaited
         if not self._is_check_scheduled:
             return
         self._call_later(CHECK_MS / 1000, self._check)
         now_s = self._loop.time()
         for side in list(self._doubted):
             self._review_doubt(side, now_s)
-        awaited = self._streams.awaited
-        self._streams.awaited = {}
         probes_left = CHECK_PROBES_MAX
-        for side, data_age in awaited.items():
+        for side, data_age in self._streams.take_awaited().items():
             if side.peer is None:
                 continue
             # Under load, most sides respond before the next check, and so need no system call.
             if data_age is DataAge.NEW and not is_after_pause:
-                self._streams.awaited[side] = DataAge.OLD
+                self._streams.keep_awaiting(side)
                 continue
             state = _state_of(side)
             if not state.unacknowledged_count:
                 _acknowledge_for(side)
             elif state.quiet_ms <= CHECK_MS:  # it was alive a moment ago, so look again
-                self._streams.awaited[side] = DataAge.OLD
+                self._streams.keep_awaiting(side)
             elif probes_left:
                 probes_left -= 1
                 self._probe_after_data(side, state, now_s)

@@ -1,17 +1,23 @@
-"""Copies data both ways between the two sockets, or *sides*, of each relayed TCP connection.
+"""Copies data both ways between the two sides of each relayed TCP connection.
 
-- Events are edge-triggered. If reading stops after READS_MAX reads, the data that is left causes
-  no further event. So the side is noted in `unfinished`, and the engine comes back to it.
-- EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
-  (`pending`, or bytes in a pipe) stop reading from the other.
-- Sockets are closed only at the end of a turn: a descriptor number must not be reused while events
-  for its former owner are still in the batch.
+EOF, resets and backpressure pass through in both directions. Events are edge-triggered: if reading
+stops after READS_MAX reads, the data that is left causes no further event. Such a side is
+*unfinished*, and the engine comes back to it.
+
+These invariants are asserted, since a relay that breaks one corrupts a stream silently:
+
+- Bytes and EOF keep their order. A side's unsent bytes are either `pending` or in its pipe, and
+  nothing more is read from its peer until they are written.
+- Two sides are each other's peers, and close together.
+- A descriptor belongs to one side. Sockets are therefore closed only at the end of a turn: a number
+  must not be reused while events for its former owner are still in the batch.
 """
 
 import asyncio
 import os
 import socket
 import struct
+from collections.abc import Mapping
 from enum import Enum
 from mmap import mmap
 
@@ -53,21 +59,52 @@ class Streams:
     """The open sides of all connections. Data flows from a side `src` to its peer `dst`."""
 
     def __init__(self, load: Load) -> None:
-        self.sides: dict[int, Side] = {}  # by file descriptor
-        self.unfinished: dict[Side, None] = {}  # an ordered set
-        self.awaited: dict[Side, DataAge] = {}
+        self._sides: dict[int, Side] = {}
+        self.sides: Mapping[int, Side] = self._sides
+        """The open sides, by file descriptor."""
+        self._unfinished: dict[Side, None] = {}  # an ordered set
+        self._awaited: dict[Side, DataAge] = {}
         """The sides that were sent data and have sent none since, for `Silences` to check."""
-        self.pipes = Pipes()
-        self.idle = asyncio.Event()  # set while there are no sides
-        self.idle.set()
-        self._load = load  # counts the open connections of each backend
+        self._pipes = Pipes()
+        self._idle = asyncio.Event()  # set while there are no sides
+        self._idle.set()
+        self._load = load
         self._to_close: list[socket.socket] = []
         self._buffer = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
 
     def add(self, side: Side) -> None:
         """Register a side."""
-        self.sides[side.fd] = side
-        self.idle.clear()
+        assert side.fd not in self._sides, f"descriptor {side.fd} belongs to another side"
+        self._sides[side.fd] = side
+        self._idle.clear()
+
+    async def wait_until_idle(self) -> None:
+        """Return once no side is open."""
+        await self._idle.wait()
+
+    def close(self) -> None:
+        """Reset every connection, and close every descriptor."""
+        for side in list(self._sides.values()):
+            self.reset(side)
+        self.close_sockets()
+        self._pipes.close()
+
+    # -- sides that owe a response
+
+    @property
+    def has_awaited(self) -> bool:
+        """Whether a side was sent data, and has sent none since."""
+        return bool(self._awaited)
+
+    def take_awaited(self) -> dict[Side, DataAge]:
+        """Return and forget those sides. Some may have closed."""
+        awaited = self._awaited
+        self._awaited = {}
+        return awaited
+
+    def keep_awaiting(self, side: Side) -> None:
+        """Put a side from `take_awaited` back, for the next check."""
+        self._awaited[side] = DataAge.OLD
 
     # -- data transfer
 
@@ -79,13 +116,25 @@ class Streams:
         dst = src.peer
         if dst is None or src.is_at_eof or dst.pending is not None:
             return
+        assert dst.peer is src, "the peer has closed alone, or has another peer"
         if src.is_bulk or dst.piped_bytes:
             self._splice(src, dst)
         else:
             self.copy(src, dst, until_empty=until_empty)
 
+    def pump_unfinished(self) -> bool:
+        """Relay more data from the unfinished sides; return whether any is still unfinished."""
+        if self._unfinished:
+            unfinished = self._unfinished
+            self._unfinished = {}
+            for side in unfinished:
+                self.pump(side, until_empty=True)
+        return bool(self._unfinished)
+
     def copy(self, src: Side, dst: Side, *, until_empty: bool) -> None:
         """Relay data through the shared buffer. What `dst` does not take becomes its `pending`."""
+        assert dst.pending is None, "new bytes would overtake pending ones"
+        assert not dst.piped_bytes, "new bytes would overtake those in the pipe"
         buffer = self._buffer
         for _ in range(READS_MAX):
             try:
@@ -99,16 +148,15 @@ class Streams:
                 self._relay_eof(src, dst)
                 return
             try:
-                # `is_ending` means that the FIN of `src` has arrived, behind these bytes.
-                sent = dst.sock.send(buffer[:received], MORE if src.is_ending else 0)
+                sent = dst.sock.send(buffer[:received], MORE if src.has_received_fin else 0)
             except BlockingIOError:
                 sent = 0
             except OSError:
                 self._on_write_error(dst, src)
                 return
-            self.awaited.pop(src, None)
+            self._awaited.pop(src, None)
             if dst.is_on_wire:
-                self.awaited[dst] = _NEW
+                self._awaited[dst] = _NEW
             if sent < received:
                 dst.pending = memoryview(bytes(buffer[sent:received]))
                 return
@@ -118,14 +166,14 @@ class Streams:
                 return
             if not until_empty:
                 return
-        self.unfinished[src] = None
+        self._unfinished[src] = None
 
     def _splice(self, src: Side, dst: Side) -> None:
         """Relay data with zero-copy splice(2). A pipe is held only while it contains data."""
-        pipe = dst.pipe or self.pipes.take()
+        pipe = dst.pipe or self._pipes.take()
         if pipe is None:  # no descriptors are left, so retry later by copying
             src.is_bulk = False
-            self.unfinished[src] = None
+            self._unfinished[src] = None
             return
         piped_bytes = dst.piped_bytes
         dst.pipe = pipe
@@ -156,7 +204,7 @@ class Streams:
                     return
             dst.piped_bytes = 0
         else:  # READS_MAX is reached, and `src` may have more data
-            self.unfinished[src] = None
+            self._unfinished[src] = None
         self._release_pipe(dst)
 
     def flush(self, dst: Side) -> None:
@@ -179,11 +227,12 @@ class Streams:
 
     def _relay_eof(self, src: Side, dst: Side) -> None:
         """Pass on EOF to `dst`, after all of the data from `src` was written."""
+        assert dst.pending is None, "EOF would overtake pending bytes"
+        assert not dst.piped_bytes, "EOF would overtake the bytes in the pipe"
         src.is_at_eof = True
         dst.is_shut_down = True
         if dst.is_at_eof and src.is_shut_down:  # the other direction has ended too
-            self.close_side(src)
-            self.close_side(dst)
+            self.close_connection(src)
             return
         try:
             dst.sock.shutdown(socket.SHUT_WR)
@@ -214,13 +263,18 @@ class Streams:
                     end.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
                 except OSError as error:
                     log.debug("cannot reset", error=str(error))
-                self.close_side(end)
+        self.close_connection(side)
 
-    def close_side(self, side: Side) -> None:
-        """Unregister one side; its socket closes at the end of the turn."""
-        if self.sides.get(side.fd) is not side:
+    def close_connection(self, side: Side) -> None:
+        """Unregister a side and its peer; their sockets close at the end of the turn."""
+        for end in (side, side.peer):
+            if end is not None:
+                self._close_side(end)
+
+    def _close_side(self, side: Side) -> None:
+        if self._sides.get(side.fd) is not side:
             return
-        del self.sides[side.fd]
+        del self._sides[side.fd]
         self._to_close.append(side.sock)
         self._release_pipe(side)
         side.peer = None
@@ -234,11 +288,11 @@ class Streams:
             for sock in self._to_close:
                 sock.close()
             self._to_close.clear()
-        if not self.sides:
-            self.idle.set()
+        if not self._sides:
+            self._idle.set()
 
     def _release_pipe(self, side: Side) -> None:
         if side.pipe is not None:
-            self.pipes.give(side.pipe, is_empty=not side.piped_bytes)
+            self._pipes.give(side.pipe, is_empty=not side.piped_bytes)
             side.pipe = None
             side.piped_bytes = 0

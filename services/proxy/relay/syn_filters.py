@@ -66,7 +66,7 @@ def copy_new_syns(raw: socket.socket, ports: Collection[int], exempt: Collection
 
 
 def _attach(sock: socket.socket, instructions: list[bytes]) -> None:
-    program = classic_bpf.program(b"".join(instructions))  # owns the memory that it points to
+    program = classic_bpf.program(b"".join(instructions))
     sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, bytes(program))
 
 
