@@ -19,6 +19,7 @@ from .findings import Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry
 from .steps import Steps
 
+_REFUSAL: Final = re.compile(r' is forbidden: | is invalid: | webhook "')
 _PVC_CREATION: Final = re.compile(r"^Create Claim |failed to create PVC ")
 _QUOTA: Final = re.compile(r"(?P<outcome>exceeded|failed) quota: (?P<name>[^\s,:]+)")
 _WEBHOOK_DENIAL: Final = re.compile(r'admission webhook "(?P<name>[^"]+)" denied the request')
@@ -31,6 +32,11 @@ _MISSING_SERVICE_ACCOUNT: Final = re.compile(
 _MISSING_PRIORITY_CLASS: Final = re.compile(r"no PriorityClass with name (?P<name>\S+) was found")
 _LIMIT_RANGE: Final = re.compile(r"usage per (?:Container|Pod|PersistentVolumeClaim) is")
 _WEBHOOK_RESOURCES: Final = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
+
+
+def is_refusal(message: str) -> bool:
+    """Return whether a FailedCreate message is the API server's verdict, and not an outage."""
+    return _REFUSAL.search(message) is not None
 
 
 def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:

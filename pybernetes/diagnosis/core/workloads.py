@@ -94,9 +94,10 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         # The condition keeps its first message, even if a later attempt fails for another reason.
         message = failure.message
-        events = inquiry.warning_events(replica_set, "FailedCreate")  # the newest first
-        if events and last_seen(events[0]) > last_transition(failure):
-            message = message_of(events[0]).removeprefix("Error creating: ")
+        events = inquiry.warning_events(replica_set, "FailedCreate")
+        refusals = [event for event in events if admission.is_refusal(message_of(event))]
+        if refusals and last_seen(refusals[0]) > last_transition(failure):
+            message = message_of(refusals[0]).removeprefix("Error creating: ")
         yield admission.explain_refusal(inquiry, replica_set, message, last_transition(failure))
     yield from _check_rejected_pods(inquiry, replica_set)
     if inquiry.wants_details:

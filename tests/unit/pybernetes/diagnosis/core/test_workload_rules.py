@@ -73,6 +73,13 @@ def test_a_newer_event_replaces_the_message_of_the_condition():
     assert [item.evidence for item in scene.everything()] == [(UNREACHABLE,)]
 
 
+def test_a_create_that_an_outage_interrupted_does_not_hide_the_refusal():
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, 0, replica_failure(QUOTA))
+    scene.event(owner, "FailedCreate", "Error creating: Socket closed")
+    assert [item.evidence for item in scene.everything()] == [(QUOTA,)]
+
+
 def test_an_unreachable_webhook_is_one_finding_for_all_workloads():
     scene = Scene()
     for name in "ab":
