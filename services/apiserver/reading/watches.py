@@ -13,8 +13,9 @@ from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..storage.cache import CONSISTENT_READ_TIMEOUT_S, Caches, GroupResource
+from ..storage.cache import CONSISTENT_READ_TIMEOUT_S, Caches
 from ..storage.coordination import Worker
+from ..storage.unreadable import GroupResource
 from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
 

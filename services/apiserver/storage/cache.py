@@ -4,11 +4,10 @@ One stream carries every resource, so all caches share one revision, and a list 
 the store as soon as that revision is reached.
 
 `load` fills the caches, and `follow` applies the changes from then on. A request that needs a newer
-revision waits in `wait_for`. Meanwhile `poll_progress` asks the store how far the watch has got,
-and reopens a watch that stays silent.
+revision waits in `wait_for`.
 
-An object is *unreadable* if it cannot be decrypted or decoded, or is stored in a version that its
-CRD no longer has. A `fault` is the reason. *Expiring* a cache makes its watchers list again.
+Lists and bookmarks promise that nothing up to their revision is still to come. So a change at or
+before the caches' revision fails an assertion, and the restarted server reads the store anew.
 """
 
 import asyncio
@@ -33,7 +32,8 @@ from . import paths
 from .etcd import CompactedError, Etcd, KeyValue, not_attempted, prefix_end
 from .etcd_watch import MARKER, Batch, Change, EtcdWatch
 from .read_barrier import ReadBarrier
-from .unreadable import UnreadableObjects
+from .revision_waiters import RevisionWaiters
+from .unreadable import GroupResource, UnreadableObjects
 
 REPLAYED_REVISIONS = 1_000
 """Revisions replayed at startup, so that the previous process's watches need no relist."""
@@ -44,15 +44,6 @@ CONSISTENT_READ_TIMEOUT_S = 5.0
 REVISION_TIMEOUT_S = 3.0
 """How long a read waits for a client-specified resourceVersion, as in Kubernetes."""
 
-PROGRESS_AFTER_S = 0.02
-"""Delay before a progress request: the awaited revision may have no event under our prefix."""
-
-SILENT_S = 2.0
-"""A watch that ignores progress requests for this long is abandoned and reopened."""
-
-FAILED_MEMBER_SILENT_S = 0.2
-"""The shorter silence timeout, used if the watch's etcd member has already failed other calls."""
-
 DECRYPT_RETRY_S = 2.0
 DECRYPT_RETRY_MAX = 200
 """Maximum number of undecryptable objects retried per interval."""
@@ -61,10 +52,6 @@ RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
 
 log = get_logger("cache")
-
-
-GroupResource = tuple[str, str]
-"""A resource's group and plural. The *owner* of a key is the resource that the key belongs to."""
 
 
 class Listener(Protocol):
@@ -124,29 +111,25 @@ class Caches:
         self._field_extractors = {owner: fields_of(*owner) for owner in layout.resources()}
         self._listeners: dict[GroupResource, Listener] = {}
         self._rng = rng or random.Random()
-        self._waiters: dict[asyncio.Future[None], int] = {}
-        """The revision that each waiting request needs."""
-        self._has_waiters = asyncio.Event()
-        self._has_advanced = asyncio.Event()
+        self._waiters = RevisionWaiters()
         self._watch: EtcdWatch | None = None
 
     def of(self, resource: Resource) -> WatchCache:
         """Return the cache of a resource, shared by all its versions."""
-        owner = (resource.group, resource.plural)
-        cache = self._caches.get(owner)
-        return self._add_cache(owner) if cache is None else cache
+        return self._ensure_cache((resource.group, resource.plural))
 
-    def _add_cache(self, owner: GroupResource) -> WatchCache:
-        """Create a cache; those of custom resources are created on first use."""
-        cache = self._caches[owner] = WatchCache(
-            self._shared_revision, self._empty_since_revision, self.budget
-        )
-        self._field_extractors[owner] = self._fields_of(*owner)
+    def _ensure_cache(self, owner: GroupResource) -> WatchCache:
+        """Return a resource's cache. That of a custom resource is created on first use."""
+        cache = self._caches.get(owner)
+        if cache is None:
+            cache = WatchCache(self._shared_revision, self._empty_since_revision, self.budget)
+            self._caches[owner] = cache
+            self._field_extractors[owner] = self._fields_of(*owner)
         return cache
 
     def field_extractor(self, resource: Resource) -> FieldsOf:
         """Return the function that extracts a resource's selectable fields."""
-        self.of(resource)  # registers a custom resource on first use
+        self._ensure_cache((resource.group, resource.plural))
         return self._field_extractors[resource.group, resource.plural]
 
     def listen(self, resource: Resource, listener: Listener) -> None:
@@ -161,8 +144,8 @@ class Caches:
 
     def entry_of(self, item: KeyValue, resource: Resource) -> Entry:
         """Return a value read from the store as an entry. Raises StorageReadError."""
-        self.of(resource)  # registers a custom resource on first use
         owner = (resource.group, resource.plural)
+        self._ensure_cache(owner)
         entry, unreadable = self._decode(owner, item)
         if unreadable is not None:
             raise read_error(*owner, [unreadable])
@@ -191,7 +174,7 @@ class Caches:
                 expired_revision = revision
         if expired_revision:
             cache.expire(expired_revision)
-        self.unreadable.report()  # logs the objects that have become unreadable
+        self.unreadable.log_new()
 
     def forget_versions(self, resource: Resource) -> None:
         """Drop the versions of a deleted CRD."""
@@ -262,8 +245,7 @@ class Caches:
             for item in page.items:
                 owner = self._layout.owner(item.key)
                 if owner is not None:
-                    if owner not in self._caches:
-                        self._add_cache(owner)
+                    self._ensure_cache(owner)
                     entry, unreadable = self._decode(owner, item)
                     if entry is not None:
                         entries_by_owner.setdefault(owner, []).append(entry)
@@ -277,9 +259,8 @@ class Caches:
         self.claims = claims
         self._empty_since_revision = revision
         for owner, entries in entries_by_owner.items():
-            if owner not in self._caches:  # `expire_history` dropped it during the scan
-                self._add_cache(owner)
-            self._caches[owner].refill(entries, revision)
+            # `expire_history` may have dropped the cache during the scan.
+            self._ensure_cache(owner).refill(entries, revision)
             self.loaded[owner] = self.loaded.get(owner, 0) + len(entries)
         for owner, listener in list(self._listeners.items()):
             listener.refilled(entries_by_owner.get(owner, ()))
@@ -332,32 +313,7 @@ class Caches:
 
     async def poll_progress(self) -> None:
         """Request watch progress while a read is waiting for a revision, until cancelled."""
-        while True:
-            await self._has_waiters.wait()
-            silent_s = 0.0
-            wait_s = PROGRESS_AFTER_S
-            while self._waiters:
-                try:
-                    async with asyncio.timeout(wait_s):
-                        await self._has_advanced.wait()
-                    # Clear after waiting, not before: an advance during `request_progress` below
-                    # must not be missed.
-                    self._has_advanced.clear()
-                    silent_s = 0.0
-                    wait_s = PROGRESS_AFTER_S
-                    continue
-                except TimeoutError:
-                    silent_s += wait_s
-                if not self._waiters or self._watch is None:
-                    continue
-                silent_max_s = FAILED_MEMBER_SILENT_S if self._watch.has_member_failed else SILENT_S
-                if silent_s > silent_max_s:
-                    self._watch.abandon()
-                    silent_s = 0.0
-                else:
-                    await self._watch.request_progress()
-                wait_s = min(wait_s * 2, SILENT_S / 4)
-            self._has_waiters.clear()
+        await self._waiters.poll_progress(lambda: self._watch)
 
     async def catch_up(self) -> int:
         """Wait until the caches contain all acknowledged writes; return their revision.
@@ -383,15 +339,7 @@ class Caches:
         """Wait until the caches have reached a revision; return whether they did in time."""
         if self.revision >= revision:
             return True
-        reached: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiters[reached] = revision
-        self._has_waiters.set()
-        try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    await reached
-        finally:
-            self._waiters.pop(reached, None)
+        await self._waiters.wait(revision, timeout_s)
         return self.revision >= revision  # it may have arrived together with the timeout
 
     async def _follow_once(self) -> None:
@@ -417,6 +365,9 @@ class Caches:
 
     def _apply(self, batch: Batch) -> None:
         for change in batch.changes:
+            assert self.revision < change.revision <= batch.revision, (
+                f"revision {change.revision} is out of order, after {self.revision}"
+            )
             self.changed_bytes += len(change.key) + len(change.value or b"")
             owner = self._layout.owner(change.key)
             if owner is not None:
@@ -429,9 +380,7 @@ class Caches:
         self._advance(batch.revision)
 
     def _apply_change(self, owner: GroupResource, change: Change) -> None:
-        cache = self._caches.get(owner)
-        if cache is None:
-            cache = self._add_cache(owner)
+        cache = self._ensure_cache(owner)
         entry = unreadable = None
         if change.value is not None:
             item = KeyValue(change.key, change.value, change.revision, fault=change.fault)
@@ -455,15 +404,10 @@ class Caches:
         if revision > self.revision:
             self.revision = self._shared_revision.revision = revision
             self.lag.record_advance(revision, now_s=asyncio.get_running_loop().time())
-        # Report only after the replay, whose older states may use a retired encryption key.
+        # Log only after the replay, whose older states may use a retired encryption key.
         if self.revision >= self.revision_at_load:
-            self.unreadable.report()
-        self._has_advanced.set()
-        for reached, needed_revision in list(self._waiters.items()):
-            if needed_revision <= self.revision:
-                del self._waiters[reached]
-                if not reached.done():
-                    reached.set_result(None)
+            self.unreadable.log_new()
+        self._waiters.on_advance(self.revision)
 
     def _decode(
         self, owner: GroupResource, item: KeyValue

@@ -42,7 +42,7 @@ async def retry_after_compaction(
         revision = await etcd.current_revision()
         await etcd.compact(revision)
         forget(revision)
-        await etcd.disarm_no_space()  # clears the NOSPACE alarm, which blocks writes
+        await etcd.disarm_no_space()
         log.warning("compacted the full store in order to start", revision=revision)
         await write()
 

@@ -1,8 +1,7 @@
 """One etcd watch: ordered changes, progress notifications, and explicit termination.
 
-A *progress notification* says that all changes up to a revision have been delivered. The watch
-stays with one *member*, a server of the etcd cluster. etcd splits a large response into
-*fragments*, even within a revision; a `Batch` has only whole revisions.
+The watch stays with one member. etcd splits a large response into fragments, even within a
+revision; a `Batch` has only whole revisions.
 """
 
 import asyncio

@@ -42,7 +42,7 @@ class Feed:
         return self._watcher is None or self._watcher.is_cut
 
     def resync(self) -> None:
-        """Make the next `take` yield all objects."""
+        """Stop watching, so that the next `take` yields all objects."""
         if self._watcher is not None:
             self._cache.unwatch(self._watcher)
             self._watcher = None
@@ -54,7 +54,6 @@ class Feed:
             for event in self._watcher.take():
                 yield ObjectChange(event.entry, is_gone=event.type == "DELETED")
             return
-        self.resync()  # unregisters a watcher that was cut off
-        # An empty `Selection` matches every object.
+        self.resync()
         self._watcher = self._cache.watch(Selection(), self._cache.revision, self._wake)
         yield from map(ObjectChange, self._cache.select(self._prefix, Selection()))

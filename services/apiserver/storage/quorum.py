@@ -1,4 +1,4 @@
-"""Takes this API server out of service while it cannot reach a quorum of the store (etcd).
+"""Takes this API server out of service while it cannot reach a quorum of the store.
 
 Without a quorum the server's caches stop changing, which looks like a quiet cluster to watchers. So
 this module ends all watches (`Caches.cut_all`) and clears `Etcd.has_quorum`, which makes requests

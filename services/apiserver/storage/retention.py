@@ -4,7 +4,8 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Collection
 
-from .cache import Caches, GroupResource
+from .cache import Caches
+from .unreadable import GroupResource
 
 HISTORY_S = 300.0
 """The period for which history is kept if the store is never compacted.

@@ -61,7 +61,7 @@ class UnreadableObjects:
         self._by_resource = {owner: {} for owner in self._by_resource}
         self._unreported.clear()
 
-    def report(self) -> None:
+    def log_new(self) -> None:
         """Log and count the keys that were added and are still unreadable."""
         if not self._unreported:
             return

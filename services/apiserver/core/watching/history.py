@@ -88,6 +88,7 @@ class History:
 
     def add(self, event: Event) -> None:
         """Record an event, without the encodings that watchers and lists add to its objects."""
+        assert not self._events or self.newest <= event.revision, "`since` needs revision order"
         size = event.size
         budget = self._budget
         self._events.append(event.bare())
@@ -132,4 +133,5 @@ class History:
         self.bytes -= size
         self._budget.bytes -= size
         if not self._events:
+            assert not self.bytes, f"an empty history is charged {self.bytes} bytes"
             del self._budget.histories[self]

@@ -209,6 +209,7 @@ class WatchCache:
         previous = self._objects.remove(key) if entry is None else self._objects.put(entry)
         if entry is None and previous is None:
             return
+        assert previous is None or previous.revision < revision, f"{key} goes back to {revision}"
         for listener in self._listeners:
             listener()
         event = Event(revision, entry, previous)
