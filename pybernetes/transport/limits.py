@@ -87,5 +87,8 @@ That timeout also disconnects a live server that reads nothing, so it must be lo
 server's pauses.
 """
 
+HEADER_OVERHEAD_BYTES: Final = 32
+"""What HTTP/2 counts for a header besides its name and value (RFC 9113, section 6.5.2)."""
+
 CERTIFICATE_CHECK_S = 1.0
 """Interval of checks for a renewed client certificate, while calls are made."""

@@ -1,5 +1,5 @@
 """The gRPC servers and channels of the services.
 
-They work on either of two transports, which `transports.py` selects: h2, which is our own
-`pybernetes.transport`, and grpcio. The `grpcio_` modules give grpcio the features of h2.
+They work on either transport, and `transports` selects one. h2 is the package
+`pybernetes.transport`. The `grpcio_` modules give grpcio the features of h2.
 """

@@ -1,8 +1,6 @@
 """gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection.
 
-There are two implementations of gRPC: h2, which is our own `pybernetes.transport`, and grpcio. The
-enum `Pair` (a client and server pair) selects one. The channels of both have the interface of
-`grpc.aio.Channel`.
+On either transport, a channel has the interface of `grpc.aio.Channel`.
 """
 
 import ssl

@@ -3,8 +3,9 @@
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from functools import lru_cache, partial
-from typing import Any, Self
+from typing import Any
 
 import grpc
 
@@ -19,7 +20,7 @@ Pem = tuple[bytes, ...]
 """The content of the TLS files."""
 
 
-class RenewingChannel:
+class RenewingChannel(AbstractAsyncContextManager["RenewingChannel"]):
     """Opens a new channel when a TLS file changes.
 
     Calls in flight finish on the old one. Calls that wait for a connection start on the new one.
@@ -56,9 +57,6 @@ class RenewingChannel:
     def renew(self) -> None:
         """Read the TLS files before the next call."""
         self._next_check_s = 0.0
-
-    async def __aenter__(self) -> Self:
-        return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()

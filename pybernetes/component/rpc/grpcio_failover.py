@@ -3,14 +3,15 @@
 A plain channel accepts only a fixed list of addresses, and verifies every server's certificate
 against the same name. This one opens a plain channel for each server that it tries.
 
-`Targets` has the servers' addresses, with the recently failed ones last. Connection attempts start
-STAGGER_S apart, in that order, and the first server that connects is used.
+Connection attempts start STAGGER_S apart, in the order of `Targets`, and the first server that
+connects is used.
 """
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import Any, Self
+from typing import Any
 
 import grpc
 
@@ -27,7 +28,7 @@ KEEPALIVE_TIMEOUT_S = 2.0
 """grpc.aio has one timeout for unanswered pings and unacknowledged data."""
 
 
-class FailoverChannel:
+class FailoverChannel(AbstractAsyncContextManager["FailoverChannel"]):
     """Sends calls to the first server that responds, until its connection is lost."""
 
     def __init__(self, targets: Targets, open_channel: Callable[[str], grpc.aio.Channel]) -> None:
@@ -51,9 +52,6 @@ class FailoverChannel:
             return partial(self._call, method_on)
 
         return make_stub_method
-
-    async def __aenter__(self) -> Self:
-        return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()

@@ -1,12 +1,9 @@
 """The gRPC server of every service: health, reflection, identity and errors.
 
-There are two gRPC implementations: h2, which is our own and needs the library ngh2, and grpcio. The
-enum `Pair` names them, since each is a pair of a server and a client channel.
-
-A port that serves only gRPC uses the one that the process has selected. A port that also serves
-HTTP belongs to a "front end" (`transport/http/front.py`), which hands its gRPC calls to h2, since
-grpc.aio cannot share a connection with REST. h2 also serves the third parties on a port that has
-an `own_client_name`. See ADR 47.
+A port that serves only gRPC uses the transport that the process has selected. A port that also
+serves HTTP belongs to `transport/http/front.py`, which hands its gRPC calls to h2, since grpc.aio
+cannot share a connection with REST. h2 also serves the third parties on a port that has an
+`own_client_name`. See ADR 47.
 """
 
 import asyncio

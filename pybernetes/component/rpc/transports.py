@@ -1,9 +1,8 @@
-"""Selects this process's gRPC implementation: h2, which is our own, or grpcio.
+"""Selects this process's transport.
 
-An implementation is a pair of a server and a channel. The variable PYBERNETES_TRANSPORT selects
-one; the supervisor sets it for a cluster's services, from the cluster's `spec.transport`. Every
-other process prefers h2, because grpcio's threads make `fork` unsafe, and its core writes to the
-terminal.
+The variable PYBERNETES_TRANSPORT names one. The supervisor sets it for a cluster's services, from
+`spec.transport`. Every other process prefers h2, because grpcio's threads make `fork` unsafe, and
+its core writes to the terminal.
 """
 
 import os
@@ -15,7 +14,7 @@ VARIABLE = "PYBERNETES_TRANSPORT"
 
 
 class Pair(StrEnum):
-    """A gRPC implementation: a server and a channel. The two implementations interoperate."""
+    """A transport: the pair of a gRPC server and its channel. The two transports interoperate."""
 
     H2 = "h2"
     """`pybernetes.transport`, which needs less CPU."""

@@ -1,8 +1,7 @@
 """The filters that every gRPC call passes, in the same order as a REST request.
 
 They are authentication, audit, impersonation, API Priority and Fairness (APF) and authorization. A
-servicer runs each handler inside `Gate.call`, which afterwards also sends the warnings. An `Access`
-is what the call asks to do, in RBAC's terms.
+servicer runs each handler inside `Gate.call`, which afterwards also sends the warnings.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -16,6 +15,7 @@ from pybernetes.component.rpc.server import Context
 from pybernetes.machinery.errors import ApiError, Internal, Unauthorized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.transport.http.request import Headers
+from pybernetes.transport.limits import HEADER_OVERHEAD_BYTES
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 
@@ -35,8 +35,8 @@ from ..wire.messages import limited_warnings
 if TYPE_CHECKING:
     from ..filters.audit.auditor import Auditor
 
-WARNING_OVERHEAD_BYTES = 39
-"""What HTTP/2 counts for a `warning` header besides its value: 7 for the name, plus 32.
+WARNING_OVERHEAD_BYTES = len("warning") + HEADER_OVERHEAD_BYTES
+"""What HTTP/2 counts for a `warning` header besides its value.
 
 Clients accept only 8 KiB of headers, so the warnings are limited to fit.
 """

@@ -14,7 +14,9 @@ import contextvars
 import itertools
 import math
 from collections.abc import Awaitable, Callable, Collection
-from typing import Any, Self
+from contextlib import AbstractAsyncContextManager
+from enum import Enum
+from typing import Any
 
 import grpc
 
@@ -39,7 +41,7 @@ UNSUPPORTED_S = 600.0
 """The pause if the server lacks the service; it may be upgraded."""
 
 
-class BatchingChannel:
+class BatchingChannel(AbstractAsyncContextManager["BatchingChannel"]):
     """Wraps a channel, and batches the calls of some of its unary methods.
 
     Such a call needs a `timeout`, and can only be awaited. Closing this channel closes the other.
@@ -57,9 +59,6 @@ class BatchingChannel:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._channel, name)
-
-    async def __aenter__(self) -> Self:
-        return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
@@ -133,20 +132,27 @@ class BatchingChannel:
             task.result()
 
 
-class _Stream:
-    """One gRPC stream of batches, and the calls on it that still wait for their results.
+class _State(Enum):
+    """The states of a stream. It only moves down this list, and may skip some."""
 
-    It is open from the server's first message until it ends or is retired.
-    """
+    OPENING = "waits for the server's first message"
+    OPEN = "takes calls"
+    REFUSING = "takes no calls, because the server refuses them or a write has failed"
+    RETIRED = "takes no calls, and ends after its last one"
+    ENDED = "has failed the calls that were left"
+
+
+class _Stream:
+    """One gRPC stream of batches, and the calls on it that still wait for their results."""
 
     def __init__(self, channel: grpc.aio.Channel, connection: object) -> None:
         self.connection = connection
         self._loop = asyncio.get_running_loop()
         self._opened_s = self._loop.time()
         self._exchange: Any = pb_grpc.BatchesStub(channel).Exchange()
-        self._is_open = False
-        self._is_retired = False
+        self._state = _State.OPENING
         self._reopens_s = math.inf
+        """When another stream may open on this connection; set when this one ends."""
         self._ids = itertools.count(1)
         self._outbox = Outbox[pb.Call]()
         self._result_futures: dict[int, asyncio.Future[pb.Result]] = {}
@@ -159,21 +165,25 @@ class _Stream:
     def has_room(self) -> bool:
         """Whether the server would start another call without waiting for earlier ones."""
         has_free_slot = len(self._result_futures) < CALLS_MAX
-        return self._is_open and has_free_slot and not self._outbox.is_full
+        return self._state is _State.OPEN and has_free_slot and not self._outbox.is_full
 
     @property
     def is_due_to_reopen(self) -> bool:
         """Whether the stream has ended, and the pause after it is over."""
-        return not self._is_open and self._loop.time() >= self._reopens_s
+        return self._state is _State.ENDED and self._loop.time() >= self._reopens_s
 
     def retire(self) -> None:
         """End the stream as soon as its calls have their results or have timed out."""
-        self._is_open = False
-        self._is_retired = True
-        self._end_if_unused()
+        if self._state is not _State.ENDED:
+            self._state = _State.RETIRED
+            self._end_if_unused()
+
+    def _stop_taking_calls(self) -> None:
+        if self._state is _State.OPEN:
+            self._state = _State.REFUSING
 
     def _end_if_unused(self) -> None:
-        if self._is_retired and not self._result_futures:
+        if self._state is _State.RETIRED and not self._result_futures:
             self._exchange.cancel()
 
     async def call(
@@ -230,7 +240,7 @@ class _Stream:
             finally:
                 sender.cancel()
                 self._exchange.cancel()
-                self._is_open = False
+                self._state = _State.ENDED
                 self._reopens_s = self._loop.time() + pause_s
                 # The calls fail with UNAVAILABLE, whatever status ended the stream. A caller could
                 # mistake another status for the server's answer to its own request.
@@ -242,19 +252,20 @@ class _Stream:
             while True:
                 await self._exchange.write(pb.Calls(calls=await self._outbox.take()))
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            self._is_open = False  # reading fails too, which ends the stream
+            self._stop_taking_calls()  # reading fails too, which ends the stream
 
     async def _receive_results(self) -> None:
         greeting = await self._exchange.read()  # the server's first message tells its time
         if greeting is grpc.aio.EOF:
             return
         self._clock_offset_s = greeting.now_s - self._opened_s
-        self._is_open = True
+        if self._state is _State.OPENING:
+            self._state = _State.OPEN
         while (batch := await self._exchange.read()) is not grpc.aio.EOF:
             self._server_time_s = batch.now_s
             for result in batch.results:
                 if result.was_refused:
-                    self._is_open = False
+                    self._stop_taking_calls()
                 self._deliver(result)
             if batch.is_last:
                 for call_id in self._result_futures:

@@ -7,15 +7,12 @@ from typing import Any, NoReturn
 import grpc
 
 from pybernetes.rpc.batches import v1_pb2 as pb
-from pybernetes.transport.limits import Limits
+from pybernetes.transport.limits import HEADER_OVERHEAD_BYTES, Limits
 from pybernetes.transport.metadata import Pairs, from_headers, to_headers
 from pybernetes.transport.peer import AuthContext, Peer, auth_context, peer_name
 from pybernetes.transport.status import RpcStatus
 
 from .messages import pairs_of
-
-HEADER_OVERHEAD_BYTES = 32
-"""What HTTP/2 counts for a header besides its name and value (RFC 9113, section 6.5.2)."""
 
 _LIMITS = Limits()
 

@@ -1,7 +1,4 @@
-"""Collects the calls, or the results, that go into the next message of a Batches stream.
-
-Such a stream carries many unary gRPC calls in each message, which costs less than one call each.
-"""
+"""Collects the calls, or the results, that go into the next message of a Batches stream."""
 
 import asyncio
 from collections import deque
