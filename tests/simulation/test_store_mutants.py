@@ -100,6 +100,7 @@ def votes_twice(patch: Patch) -> None:
     def on_request_vote(self: Any, peer: str, request: engine.RequestVote) -> None:
         if request.term == self.term and not self.is_leader:
             setattr(self, mangled("votedForNodeId"), None)
+            self._journal._vote = ""  # or its assertion would stop the second vote
         original(self, peer, request)
 
     original = Engine._on_request_vote
