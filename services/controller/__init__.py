@@ -8,7 +8,7 @@ A controller moves the observed state of the cluster towards the desired state. 
   gathers the reconciler's inputs from the caches.
 
 `shell.py` connects the halves. To see a whole controller, read `core/workloads/replicaset.py` and
-`loops/workloads/replicasets.py`. To find the counterpart of a Go function of Kubernetes, search for
+`loops/workloads/replicaset.py`. To find the counterpart of a Go function of Kubernetes, search for
 its name: docstrings give it after "Kubernetes:". They mark deviations with "Differs:".
 
 The process calls only the API server, and keeps nothing on disk. It holds the Lease

@@ -2,41 +2,41 @@
 
 from ..config import Config
 from .autoscaling import horizontal, vertical
-from .batch.cronjobs import cronjobs
-from .batch.expired_jobs import expired_jobs
-from .batch.jobs import jobs
-from .certificates.accounts import token_secrets
+from .batch.cronjob import cronjobs
+from .batch.job import jobs
+from .batch.ttl import expired_jobs
+from .certificates.account_tokens import token_secrets
 from .certificates.bootstrap import bootstrap_signer, token_cleaner
-from .certificates.publisher import root_ca_publisher
 from .certificates.requests import csr_approver, csr_cleaner, csr_signer, pod_request_cleaner
-from .certificates.unused import unused_token_cleaner
+from .certificates.root_ca import root_ca_publisher
+from .certificates.unused_tokens import unused_token_cleaner
 from .devices.eviction import device_taint_evictions
 from .devices.resource_claims import resource_claims
 from .garbage import GarbageCollector
-from .namespaces.accounts import service_accounts
-from .namespaces.deletion import namespace_deletions
-from .networking.cidrs import service_cidrs
+from .namespaces.namespace import namespace_deletions
+from .namespaces.serviceaccount import service_accounts
 from .networking.endpoints import endpoint_objects, endpoint_slices
-from .networking.load_balancers import load_balancers
-from .networking.mirrors import endpoint_mirrors
-from .nodes.lifecycle import node_lifecycle_controller
-from .nodes.pod_garbage import pod_garbage
+from .networking.load_balancer import load_balancers
+from .networking.mirroring import endpoint_mirrors
+from .networking.servicecidr import service_cidrs
+from .nodes.node_lifecycle import node_lifecycle_controller
+from .nodes.pod_gc import pod_garbage
 from .nodes.taint_eviction import taint_evictions
 from .nodes.ttl import node_ttls
 from .parts import ControllerContext, ControllerFactories, Loop
+from .policy.clusterroles import aggregated_roles
 from .policy.disruption import disruption_budgets
-from .policy.quotas import resource_quotas
-from .policy.roles import aggregated_roles
+from .policy.resourcequota import resource_quotas
 from .storage.attachment import attacher
 from .storage.binder import binder
 from .storage.ephemeral import ephemeral_volumes
 from .storage.expansion import expander
 from .storage.protection import attributes_protection, claim_protection, volume_protection
 from .storage.snapshot_trigger import SnapshotTrigger
-from .workloads.daemonsets import daemonsets
-from .workloads.deployments import deployments
-from .workloads.replicasets import replicasets, replicationcontrollers
-from .workloads.statefulsets import statefulsets
+from .workloads.daemonset import daemonsets
+from .workloads.deployment import deployments
+from .workloads.replicaset import replicasets, replicationcontrollers
+from .workloads.statefulset import statefulsets
 
 
 def _trust_bundle_publisher(context: ControllerContext, config: Config) -> Loop:
@@ -46,7 +46,7 @@ def _trust_bundle_publisher(context: ControllerContext, config: Config) -> Loop:
 
 
 def _migrator(context: ControllerContext, _: Config) -> Loop:
-    from .storage.migrations import Migrator
+    from .storage.migration import Migrator
 
     return Migrator(context)
 

@@ -2,7 +2,7 @@
 
 A template needs the objects that it refers to, and its pods must pass admission. Few reconciles ask
 about that, so nothing is fetched in advance, and this module does no I/O. A method of `Inputs` that
-lacks data raises `LookupNeeded`. `loops/workloads/rollbacks.py` then makes the API call, stores the
+lacks data raises `LookupNeeded`. `loops/workloads/rollback.py` then makes the API call, stores the
 result in `Inputs`, and repeats the decision.
 """
 

@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Node
 from ...config import Config
 from ...core.nodes import ttl
 from ..parts import ControllerContext, Loop
-from .lifecycle import NODE_WORKERS
+from .node_lifecycle import NODE_WORKERS
 
 GROWING_S = 1.0
 """A large cluster's nodes are annotated only after no node has joined for this long."""

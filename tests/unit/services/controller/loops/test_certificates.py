@@ -12,7 +12,7 @@ from pybernetes.api.certificates_v1 import CertificateSigningRequest as Csr
 from pybernetes.api.certificates_v1 import ClusterTrustBundle, PodCertificateRequest
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod, Secret, ServiceAccount
 from pybernetes.machinery import well_known
-from pybernetes.services.controller.loops.certificates.unused import TRACKING_CONFIG_MAP
+from pybernetes.services.controller.loops.certificates.unused_tokens import TRACKING_CONFIG_MAP
 from tests.support.certificate_requests import private_key, request_tree
 from tests.support.simulated_cluster.api import START
 from tests.support.simulated_cluster.manifests import pod

@@ -17,7 +17,7 @@ from ...core.actions import Object
 from ...core.workloads import history, statefulset, statefulset_claims
 from ...core.workloads.statefulset_identity import desired_ordinals, ordinal_of, pod_name
 from ..parts import ControllerContext, Loop
-from .rollbacks import Rollbacks
+from .rollback import Rollbacks
 
 
 def statefulsets(context: ControllerContext, config: Config) -> Loop:

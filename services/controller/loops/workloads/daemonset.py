@@ -13,7 +13,7 @@ from ...core.workloads import daemonset, history
 from ...core.workloads.daemonset_failures import Failures
 from ...core.workloads.daemonset_nodes import Fit, NodeRequirements
 from ..parts import ControllerContext, Loop
-from .rollbacks import Rollbacks
+from .rollback import Rollbacks
 
 
 def daemonsets(context: ControllerContext, _: Config) -> Loop:

@@ -9,7 +9,7 @@ from ...config import Config
 from ...core import pods
 from ...core.workloads import deployment, rollout
 from ..parts import ControllerContext, Loop
-from .rollbacks import Rollbacks
+from .rollback import Rollbacks
 
 
 def deployments(context: ControllerContext, _: Config) -> Loop:

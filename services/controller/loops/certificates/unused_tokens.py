@@ -14,7 +14,7 @@ from pybernetes.machinery import well_known
 from ...config import Config
 from ...core.certificates import unused_tokens
 from ..parts import ControllerContext, Loop
-from .accounts import AccountToken
+from .account_tokens import AccountToken
 
 TRACKING_CONFIG_MAP = "kube-apiserver-legacy-service-account-token-tracking"
 
