@@ -217,6 +217,17 @@ def test_a_paused_deployment_still_scales_in_proportion() -> None:
     assert sizes(actions(owner, old, new)) == {"web-v1": 15, "web-v2": 10}
 
 
+@pytest.mark.parametrize(("image", "scaled"), [("v1", "web-v1"), ("v3", "web-v2")])
+def test_a_paused_deployment_scales_up_from_zero_with_its_template_or_else_the_newest(
+    image: str, scaled: str
+) -> None:
+    owner = deployment(3, image, paused=True)
+    first = owned(owner, "v1", 0, 1)
+    first.metadata.annotations[REVISION] = "3"  # a rollback has made it current again
+    second = owned(owner, "v2", 0, 2)
+    assert sizes(actions(owner, first, second)) == {scaled: 3}
+
+
 def test_paused_deployment_creates_no_replicaset() -> None:
     result = actions(deployment(image="v2", paused=True))
     assert not [act for act in result if isinstance(act, Create)]
