@@ -105,7 +105,7 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
                 display_name = user if user.isprintable() else repr(user)
                 echo(f"Console for {cluster.server} as {display_name}.")
                 _offer_links(new_link, options, echo)
-                live.prepare()  # warms up the JSON decoders and tunes the garbage collector
+                live.prepare()
                 # Read all namespaces ("") while the browser starts. A watch keeps running for a
                 # while after its block ends, so the first page finds the data ready.
                 async with cluster.live.watch(""):

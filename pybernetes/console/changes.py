@@ -20,7 +20,7 @@ class Changes:
         self._next.clear()
 
     async def after(self, version: int, timeout_s: float | None = None) -> None:
-        """Return when there is a newer version, or after a timeout."""
+        """Return when `notify` has raised the version above this one, or after a timeout."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while self.version == version:

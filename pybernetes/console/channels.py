@@ -1,7 +1,7 @@
 """The table of everything that the web console's page can request over its WebSocket.
 
 The page opens a channel by name. A call returns one result. A view yields its whole value whenever
-that may have changed; `page.py` paces it and drops repeated values. Both get the `Cluster` and
+that may have changed, and `page.py` paces it and drops repeated values. Both get the `Cluster` and
 their validated parameters, and raise an ApiError to fail. static/protocol.d.ts describes the
 values.
 """

@@ -77,7 +77,7 @@ class Cluster:
             await self.kinds()
         elif is_stale and self.connection.connected:
             try:  # no retry: an action must not be delayed until an outage ends
-                async with self.connection.guard():  # raises Unavailable if an outage begins
+                async with self.connection.guard():
                     await self._discover()
             except ApiError as error:
                 if not is_transient(error):

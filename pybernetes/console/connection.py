@@ -91,7 +91,7 @@ class ConnectionState:
         failures = 0
         while True:
             while not self.connected:
-                await self._changes.after(self._changes.version)  # until the next `notify`
+                await self._changes.after(self._changes.version)
             try:
                 async with self.guard():
                     return await read()

@@ -1,7 +1,6 @@
 """The web console's `kubectl drain`, which reports its progress to the page.
 
-If the page closes the request, the evictions stop and the node stays cordoned. A mirror is a local
-copy of some objects, here the node's pods, that a watch keeps current.
+If the page closes the request, the evictions stop and the node stays cordoned.
 """
 
 from collections.abc import AsyncGenerator

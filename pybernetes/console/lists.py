@@ -1,8 +1,4 @@
-"""The web console's handlers for lists: of kinds, of namespaces, and of a resource's objects.
-
-A handler that yields is a live view: it yields its whole value again after each change. It reads
-from a mirror, which is a local copy of the objects that a watch keeps current.
-"""
+"""The web console's handlers for lists: of kinds, of namespaces, and of a resource's objects."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -38,7 +34,6 @@ async def kinds(cluster: Cluster, params: Nothing) -> Json:
 async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, None]:
     """Yield the names of all namespaces, or only the user's own if listing them is forbidden."""
     try:
-        # All views of the same selection share one mirror, which stores its objects in a `Rows`.
         with cluster.mirrors.shared(Selection(await cluster.kind("namespaces")), Rows) as mirror:
             async for rows in mirror.updates():
                 yield {"names": rows.names(), "all": True}
@@ -62,7 +57,6 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
         (other.resource.group, other.resource.kind): other.name for other in all_kinds
     }
     with cluster.mirrors.shared(selection, partial(Rows, kind.name), enrich) as mirror:
-        # With `partial=True`, rows are shown while the first list is still being read.
         async for rows in mirror.updates(partial=True):
             page = rows.page(params)
             if resource_names:
@@ -85,7 +79,7 @@ async def _follow_usage(cluster: Cluster, selection: Selection, mirror: Mirror[R
     path = path_of(usage.LISTED[selection.kind.name], selection.namespace)
     rows = mirror.store
     while not mirror.is_complete:
-        await mirror.changes.after(mirror.changes.version)  # the next change
+        await mirror.changes.after(mirror.changes.version)
     while True:
         items: list[Json] = []
         try:

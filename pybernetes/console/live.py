@@ -1,12 +1,8 @@
 """Keeps the web console's model of the cluster current, for its health, map and relations views.
 
-All pages share one `Watcher`, which has a feed (a set of informers) for each kind, and caches the
-findings: the problems that the diagnosis sees in the model. `Live` starts it for the first view,
-and stops it a minute after the last. Changes of RBAC and of the served kinds are not watched; a
-periodic recheck finds them.
-
-Tasks wake each other with `Changes`, a counter: `notify` raises its version, and `after(version,
-timeout)` waits for a later one.
+All pages share one `Watcher`, which has a feed for each kind, and caches the findings. `Live`
+starts it for the first view, and stops it a minute after the last. Changes of RBAC and of the
+served kinds are not watched; a periodic recheck finds them.
 """
 
 import asyncio

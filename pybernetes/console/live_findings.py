@@ -3,9 +3,6 @@
 `Diagnoses` caches the findings for all pages. The rest of this module fetches what no informer
 delivers: the reports of the proxy and the controllers, the node faults, the Secrets of Ingresses,
 and the logs of failing containers.
-
-A `Finding` is one diagnosed problem. The `Snapshot` holds the cluster state that is diagnosed.
-`Changes` has a version that grows with each `notify`, which tells the open pages to refresh.
 """
 
 import asyncio

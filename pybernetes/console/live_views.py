@@ -1,12 +1,6 @@
 """The web console's views that come from its shared model: health, map and relations.
 
-The *model* is the console's copy of the cluster's common kinds, which a *watcher* keeps current.
-*Findings* are the problems that `pybernetes.diagnosis` finds in the model's snapshot.
 Before findings are shown, container logs are added, and `cluster.hint` rewords their texts.
-A *mirror* lists and watches some objects, and passes each change to a receiver's `put` or `remove`.
-
-A *view* is a generator that yields the whole JSON of a part of a page after every change.
-`page.py` paces the views, and drops repeated values.
 """
 
 from collections.abc import AsyncGenerator
@@ -54,7 +48,7 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
     namespace = target.name if ref.resource == "namespaces" else target.namespace
     async with AsyncExitStack() as stack:
         watcher = await stack.enter_async_context(cluster.live.watch(namespace))
-        await watcher.settled()  # until all of its lists have completed or been denied
+        await watcher.settled()
         snapshot = watcher.model.snapshot
         typed_kind = BY_RESOURCE.get(ref.resource)
         unmodelled = _UnmodelledObject(typed_kind, watcher.changes)
@@ -75,7 +69,6 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
                 return diagnose.explain(snapshot, ref, cluster.clock.now())
             return diagnose.explain_other(snapshot, ref, unmodelled.tree, cluster.clock.now())
 
-        # While `explain` returns findings, updates also come with time, not only with changes.
         async for _, findings in watcher.updates(namespace, has_own_findings=explain):
             if mirror is not None and mirror.error:
                 raise mirror.error

@@ -36,8 +36,7 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     kind, path = await cluster.locate(ref, "log")
     log = _Log(cluster, params, path)
     last_run_read: Run | None = None
-    # The mirror is a watched copy of the pod. Each round reads the log to its end, and then waits
-    # for the pod to change.
+    # Each round reads the log to its end, and then waits for the pod to change.
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
             run = log.run_of(pod=(await mirror.current()).only())
@@ -132,7 +131,7 @@ class _Log:
         consecutive_full_chunks = 0
         async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
             while True:
-                async with self._cluster.connection.guard():  # raises if an outage begins
+                async with self._cluster.connection.guard():
                     chunk = await anext(chunks, None)
                 lines = splitter.end() if chunk is None else splitter.feed(chunk)
                 if lines:

@@ -1,10 +1,4 @@
-"""The web console's handlers for one object: its details, events, usage and Secret values.
-
-A handler that yields is a live view: it yields its whole value again after each change. It reads
-from a mirror, which is a local copy of the objects that a watch keeps current.
-`mirrors.private(selection, Objects())` runs a mirror for one view, starting from an empty store.
-If the selection names one object, `only()` returns that object, or None if it does not exist.
-"""
+"""The web console's handlers for one object: its details, events, usage and Secret values."""
 
 import asyncio
 from collections import deque
@@ -36,7 +30,7 @@ _ACCESS_REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     """Yield an object's details."""
     kind, path = await cluster.locate(ref)
-    retrying = cluster.connection.retrying  # repeats a read after outages and transient errors
+    retrying = cluster.connection.retrying
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
         async for store in mirror.updates():

@@ -1,7 +1,6 @@
 """Serves one logged-in page of the web console over its WebSocket.
 
-The page opens numbered channels on that socket. Each is a call, with one result, or a view, which
-yields a new value after every change; `channels.py` lists them.
+The page opens numbered channels on that socket; see `channels.py`.
 
 A request is `{"id": 1, "open": NAME, "params": {...}}` or `{"close": 1}`. Each reply has the
 channel's `id`, and one of `data`, `done` and `error`.

@@ -1,7 +1,7 @@
 """The web console's HTTP server, which serves static files and a WebSocket.
 
-Each open browser tab (a *page*) has one WebSocket. Its Host and Origin headers are checked, and its
-first message (`Hello`) must log it in.
+Each page has one WebSocket. Its Host and Origin headers are checked, and its first message
+(`Hello`) must log it in.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Collects diagnostic evidence beyond API objects: container logs and component reports.
 
-All reads use the caller's credentials. An unreadable source is returned as a `Gap`.
+All reads use the caller's credentials.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence

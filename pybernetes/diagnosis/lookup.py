@@ -1,10 +1,7 @@
 """Reads objects of any kind for `pybernetes why`: by name, or as its rules request them.
 
-The rules find a cluster's problems in a snapshot of its objects, and do no I/O. When a rule needs
-an object that the snapshot lacks, it adds a request (a `Lookup`) to `snapshot.lookups`, with None
-as the result. The class `Lookups` fills in those results, and runs the rules again. Whatever cannot
-be read becomes a `Gap`, which the report lists as not checked. A `Ref` identifies an object by its
-resource, namespace and name.
+`Lookups` fills in the results that the rules have asked for in `snapshot.lookups`, and runs the
+rules again.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -207,7 +204,7 @@ async def with_namesakes(client: ObjectsClient, findings: Sequence[Finding]) -> 
         if finding.reason in _MISSING_RESOURCES
     ]
     for index, finding in missing[:NAMESAKES_MAX]:
-        root = finding.chain[-1]  # the root cause, which should be the missing object
+        root = finding.chain[-1]  # this should be the missing object
         resource = _MISSING_RESOURCES[finding.reason]
         if root.kind != resource.kind:
             continue

@@ -1,11 +1,7 @@
 """Reads the objects needed to diagnose a cluster, a namespace or a single object.
 
-The objects go into a `Snapshot`, which the diagnosis rules examine afterwards. A rule reports an
-object as missing only if `mark_read` has told the snapshot that its kind was listed completely.
-`KINDS` has the built-in kinds that the rules examine.
-
 The caller's RBAC permissions may not cover everything. A resource that cannot be read does not end
-the diagnosis; it becomes a `Gap`, which the report lists as not checked.
+the diagnosis, but becomes a `Gap`.
 """
 
 import asyncio
@@ -150,7 +146,6 @@ class Reader:
         """Return the node names, which can be _UNSCHEDULED, of the pods that may have a problem."""
         snapshot = self.snapshot
         terminating_pods = (obj for obj in snapshot.terminating() if type(obj) is Pod)
-        # A suspect pod is one that is not plainly healthy.
         pods = [*snapshot.suspect_pods(), *terminating_pods]
         # For a hostNetwork pod, the nodes of all other such pods matter: one may be using its port.
         if any(pod.spec.host_network for pod in pods):
@@ -194,7 +189,6 @@ class Reader:
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         """Add the objects of a kind. `selector` is a field selector."""
-        # FIELD_SELECTORS leaves out what no rule needs, namely Events that are not warnings.
         combined_selector = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
         with self._record_failure(kind):
             response = await self._client.list(kind, namespace, field_selector=combined_selector)

@@ -3,13 +3,10 @@
 The steps are:
 
 1. A `Reader` lists the objects into a snapshot.
-2. The controllers' errors and the proxy's listeners are added. `Addresses` has the `host:port` of
-   these components.
+2. The controllers' errors and the proxy's listeners are added.
 3. `Lookups.diagnose` runs the diagnostic rules. If they ask for more objects, it fetches those and
    runs the rules again.
 4. Container logs are added to the findings.
-
-A *gap* is something that could not be read.
 """
 
 import textwrap
@@ -119,8 +116,8 @@ async def of_objects(
     for ref, tree in objects.items():  # the caller may be allowed to get them, but not to list them
         if kind := BY_RESOURCE.get(ref.resource):
             snapshot.put(msgspec.convert(tree, kind))
-    # `read_around` reads the objects that may explain a problem. For a namespaced object, that is
-    # its whole namespace, so one call is enough. Each cluster-scoped object needs its own call.
+    # For a namespaced object, `read_around` reads its whole namespace, so one call is enough. Each
+    # cluster-scoped object needs its own call.
     one_per_namespace = {ref.namespace or ref: ref for ref in objects}
     for ref in one_per_namespace.values():
         await reader.read_around(ref)

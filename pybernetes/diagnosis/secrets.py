@@ -19,7 +19,7 @@ async def read_secrets(
 ) -> list[Gap]:
     """Replace a snapshot's Secrets with those that `keys` give by namespace and name.
 
-    Return the reasons why some could not be read, each as a `Gap` in the diagnosis' evidence.
+    Return the reasons why some could not be read.
     """
     secrets: dict[tuple[str, str], SecretContent] = {}
     gaps = set()

@@ -33,7 +33,7 @@ async def read_failures(client: ObjectsClient) -> list[WebhookFailure]:
 
 async def _read_failure(client: ObjectsClient, event: Event) -> WebhookFailure | None:
     """Return the event with its webhook's configuration and pods; None if the former is gone."""
-    owner = webhooks.owner_of(event)  # a reference to the object that configures the webhook
+    owner = webhooks.owner_of(event)
     plural, _, group = owner.resource.partition(".")
     resource = Resource(group, "v1", owner.kind, plural, namespaced=False)
     try:

@@ -7,9 +7,10 @@ A controller moves the observed state of the cluster towards the desired state. 
 - `loops/` has its wiring: which informer events enqueue an object, and an `observe` function that
   gathers the reconciler's inputs from the caches.
 
-`shell.py` connects the halves. To see a whole controller, read `core/workloads/replicaset.py` and
-`loops/workloads/replicaset.py`. To find the counterpart of a Go function of Kubernetes, search for
-its name: docstrings give it after "Kubernetes:". They mark deviations with "Differs:".
+`shell.py` connects the halves, whose files have the same name if they match one to one. To see a
+whole controller, read `core/workloads/replicaset.py` and `loops/workloads/replicaset.py`. To find
+the counterpart of a Go function of Kubernetes, search for its name: docstrings give it after
+"Kubernetes:". They mark deviations with "Differs:".
 
 The process calls only the API server, and keeps nothing on disk. It holds the Lease
 `kube-controller-manager` while it acts, so only one replica is active. Losing the Lease, or being

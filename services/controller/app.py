@@ -36,7 +36,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Serve health checks, and run the informers and controllers while this is the leader."""
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
-    # Reports pending work over gRPC, so that clients can wait until the cluster is idle.
     progress = Progress()
     serve_progress(progress, rpc)
     channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
@@ -48,7 +47,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     elector = Elected(client, lease=LEASE, identity=identity, clock=clock)
     election = elector if config.leader_elect else None
     metrics = ControllerMetrics(client, config.apiserver, caches.nodes, election)
-    serve_controllers(client, election, rpc)  # reports each controller's queue and last error
+    serve_controllers(client, election, rpc)
     authorize_request = Callers(client, clock).admit
     status = StatusServer(rpc, tls, authorize_request, metrics.collect, tasks, clock)
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
@@ -63,9 +62,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         tasks=tasks,
         discovery=DiscoveredResources(client, caches.of_resource),
     )
-    # `LOOPS` maps each controller's name to the function that builds it. `acting_as` makes
-    # `context.client` impersonate that controller's ServiceAccount, if it has one. `own_client`
-    # keeps the controller manager's identity.
     controllers = [
         build(context.acting_as(user_of(name)), config)
         for name, build in LOOPS.items()

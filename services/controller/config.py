@@ -106,7 +106,6 @@ class Config(ComponentOptions):
         has_longer_grace = self.strict and self.release.minor >= KUBERNETES_GRACE_SINCE_MINOR
         if has_longer_grace and is_unset(self.node_monitor_grace_s):
             object.__setattr__(self, "node_monitor_grace_s", KUBERNETES_GRACE_S)
-        # ACCOUNTS has a key for each controller: its name without `-controller`.
         for entry in self.controllers:
             if entry != "*" and _controller_name(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)

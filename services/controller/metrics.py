@@ -41,7 +41,6 @@ class ControllerMetrics:
         self._elected = elected
 
     def collect(self) -> "Iterator[Metric]":
-        # The controllers are found through the client's tracker of pending work.
         controllers = controllers_of(self._client.progress)
         yield from queue_metrics((controller.name, controller.queue) for controller in controllers)
         yield from self._zone_metrics()

@@ -32,8 +32,6 @@ class _Servicer(pb_grpc.ControllersServicer):
         await require_list(self._client, context, "*.*")
         return pb.ListControllersReply(
             is_leader=self._elected is None or self._elected.is_leader,
-            # `progress` is the registry of this process's working parts, among them the
-            # controllers.
             controllers=map(_to_message, controllers_of(self._client.progress)),
         )
 

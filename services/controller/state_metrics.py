@@ -59,7 +59,7 @@ class StateMetrics:
         from .core.state_metrics.exposition import render
 
         parts: list[Iterable[bytes]] = []
-        for table in TABLES:  # each defines the metrics of one kind
+        for table in TABLES:
             cache = self._caches.find(table.kind)
             if cache is None:
                 plural = table.kind.resource.plural

@@ -1,9 +1,9 @@
 """Writes that failed, but may have been stored: for example, the connection broke.
 
-Before a controller reconciles a key again, its informer caches must show its last write. A failed
-write returns no resourceVersion to wait for. So `request_progress` asks the API server for its
-current revision, and for a bookmark on every watch. Once the caches have reached that revision, the
-write is *settled*: if it was stored, they show it. See docs/adr/0008-read-your-writes.md.
+A failed write returns no resourceVersion for which `shell` could wait. So `request_progress` asks
+the API server for its current revision, and for a bookmark on every watch. Once the caches have
+reached that revision, the write is *settled*: if it was stored, they show it. See
+docs/adr/0008-read-your-writes.md.
 """
 
 import asyncio

@@ -8,7 +8,8 @@ wait in a queue (`core/queue.py`). `loop.py` takes each through kube-scheduler's
 2. The binding cycle binds its volumes and devices, and then the pod (`bind/`). It runs in the
    background, while the next pods are scheduled.
 
-If no node fits, the pod may preempt others (`preempt.py`). It is retried after a change that the
+If no node fits, the pod may preempt others (`preempt.py`). It is then "nominated" for their node
+until they are gone (`core/nominations.py`). An unschedulable pod is retried after a change that the
 rejecting plugin's `wakes_on` names. To find the counterpart of a Go function of kube-scheduler,
 search for its name: docstrings give it after "Kubernetes:". They mark deviations with "Differs:".
 
@@ -24,8 +25,9 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     extenders, profiles      users' HTTP services and plugins
     config, settings, core   flags and files; the pure cache, queue and plugins
 
-From 100 nodes on, the plugins run on NumPy arrays with one row per node (`core/columns/`).
-DRA allocations are stored only in the ResourceClaim's status, before binding (`core/devices/`).
+In a "large" cluster, from 100 nodes on, the plugins run on NumPy arrays with one row per node
+(`core/columns/`). DRA allocations are stored only in the ResourceClaim's status, before binding
+(`core/devices/`).
 
 `autoscaler` is the cluster autoscaler, an optional second program on top of these layers. It tries
 placements on its own cache, and undoes them. `pybernetes/cluster/autoscaler.py` gives it the

@@ -46,7 +46,7 @@ EVENTS_BATCH_MAX = 32
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the informers, the Event recorder, the status server and the scheduling loop."""
     settings = read(config.config, config.release)  # the KubeSchedulerConfiguration of --config
-    cluster = Cluster(config.release)  # the scheduler's cache of nodes and pods
+    cluster = Cluster(config.release)
     profiles = profiles_of(config, settings, cluster)
     extenders = Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)
@@ -55,7 +55,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     ids = SystemIds()
     rng = random.Random()
     channel = await resources.enter_async_context(dial_api_server(config.apiserver, tls))
-    progress = Progress()  # tracks pending work, so that clients can wait until it is done
+    progress = Progress()
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
     recorder = EventRecorder(
         client,

@@ -1,8 +1,6 @@
 """Calls scheduler extenders, the user's own HTTP services.
 
 Filters run in sequence, each on the nodes that the previous one passed; scoring is concurrent.
-A "verb", such as `filter_verb`, is the last segment of an operation's URL. It is empty if the
-extender does not offer that operation.
 
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """

@@ -4,12 +4,8 @@ The scheduling cycle is synchronous: nothing runs between reading the cluster ca
 pod. Binding and reporting are tasks, at most `binds_max` at once; when all slots are taken, the
 loop waits.
 
-To assume a pod is to count it on its node in the cache, before the API server has the binding.
 Several methods here are not `async`, but return a coroutine. They update the cache and the queue at
 once, and leave the API calls to that coroutine, which `_schedule_one` runs as a task.
-
-A change to the cluster cache returns a set of `Change`s, which decide the unschedulable pods to
-retry. The `follow_*` functions register the watch handlers that keep the cache current.
 """
 
 import asyncio

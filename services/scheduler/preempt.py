@@ -1,9 +1,7 @@
 """Handles an unschedulable pod: preempts other pods, or reports why that cannot help.
 
-A `Preemption` is a candidate: a node, and the *victims* whose eviction would make room on it. The
-`PreemptionEvaluator` finds the candidates, `Preemptor` chooses one, and `Evictor` makes the API
-calls. `Preemptor` also maintains the evaluator's `pdbs`, and its `evicted` set: the uids of the
-victims whose deletion has not been observed yet.
+The `PreemptionEvaluator` finds the candidates, `Preemptor` chooses one, and `Evictor` makes the API
+calls. `Preemptor` also maintains the evaluator's `pdbs` and `evicted`.
 """
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
@@ -134,10 +132,9 @@ class Evictor:
 class Preemptor:
     """Selects victims synchronously, and evicts them asynchronously.
 
-    The pod is *nominated* for the victims' node, which holds the room for it until they are gone.
-    Pods of lower priority that were nominated for that node are *displaced*. `post_filter` and
-    `_nominate` return coroutines instead of being `async`, so that they update this state before
-    the next pod is scheduled.
+    The pod is nominated for the victims' node. Pods of lower priority that were nominated for that
+    node are *displaced*. `post_filter` and `_nominate` return coroutines instead of being `async`,
+    so that they update this state before the next pod is scheduled.
     """
 
     def __init__(
@@ -234,7 +231,7 @@ class Preemptor:
         self, pod: PodInfo, message: str, preemption: Preemption, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
-        if not profile.release.disables("1.37"):  # emulating Kubernetes 1.37 or later
+        if not profile.release.disables("1.37"):
             placement = f"found a potential placement for pod on node {preemption.node}"
             message += f" preemption: {placement}, preempting {len(preemption.victims)} victims"
         self.victims.observe(len(preemption.victims))

@@ -45,7 +45,7 @@ def _load_out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTre
 
     Raises ValueError if one fails to load.
     """
-    # `POINTS` has the built-in plugins. A path says where the configuration names a plugin.
+    # A path says where the configuration names a plugin.
     field_paths = {
         name: path for name, _, path in settings.plugins.explicitly_enabled() if name not in POINTS
     }

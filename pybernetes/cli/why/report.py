@@ -1,12 +1,10 @@
 """Runs `pybernetes why`: chooses the cluster and the credentials, and formats the result.
 
-The diagnosis itself is in `pybernetes.diagnosis`, and needs only the API. If the cluster runs on
-this machine, its `ClusterSpec` is known too (otherwise `spec` is None), and the result also covers
-the host, the components and the other control-plane machines.
+The diagnosis itself is in `pybernetes.diagnosis`, and needs only the API. `spec` is None unless the
+cluster runs on this machine. If it does, the result also covers the host, the components and the
+other control-plane machines.
 
-A `Report` has *findings*, each a root cause with the steps that fix it, and *gaps*, which name what
-could not be read and so was not checked. Text from the cluster passes through `printable`, which
-escapes control characters for the terminal.
+Text from the cluster must pass through `printable` before it reaches the terminal.
 """
 
 import argparse
@@ -279,7 +277,7 @@ class _Reporter:
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
         """Add the control-plane machines that are down: all, or only that of `node`."""
         findings, gaps, _ = await _diagnose_machines(self._spec)
-        # A finding's chain of causes starts with the affected object, here the machine's Node.
+        # The affected object is the machine's Node.
         if node is not None:
             findings = [finding for finding in findings if finding.chain[0] == node]
         return Report(findings + diagnosis.findings, diagnosis.gaps + gaps, diagnosis.checked)

@@ -1,11 +1,7 @@
 """Builds the web console's cards: the small boxes that show an object's name, state and detail.
 
-A card's state is the worse of the object's own state and the severity of the findings (the problems
-that `pybernetes.diagnosis` has found) that involve the object.
-
-The states are "error", "warning", "busy", "ok" and "idle", from worst to best. The `Model` is the
-console's copy of the cluster's objects. `Key` and `Ref` both identify an object: the console uses
-keys, whereas findings and the model's snapshot use refs.
+A card's state is the worse of the object's own state and the severity of the findings that involve
+the object.
 """
 
 from collections.abc import Collection, Iterable
@@ -37,14 +33,13 @@ class Cards:
         self.model = model
         self.severities: dict[Key, State] = {}
         for finding in findings:  # the worst come first, so an object keeps its worst severity
-            # `chain` leads from the affected object to the root cause.
             for ref in finding.chain + finding.also_affects:
                 self.severities.setdefault(key_of(ref), finding.severity)
 
     def state(self, key: Key, own_state: State) -> State:
         """Return an object's state: the worse of `own_state` and its findings' severity."""
         severity = self.severities.get(key)
-        if severity is None or RANK[own_state] < RANK[severity]:  # a lower rank is worse
+        if severity is None or RANK[own_state] < RANK[severity]:
             return own_state
         return severity
 

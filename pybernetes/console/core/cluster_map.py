@@ -3,9 +3,6 @@
 Each object is a card with a state. Cards are linked from route (an Ingress or a Gateway API route)
 to Service to workload, and a pod is a small square on its workload's card. A large cluster does not
 fit, so the map prefers what is unhealthy, and counts the rest.
-
-`Model` is the console's view of the cluster, and a `Finding` is a problem that the diagnosis has
-found. `Cards` gives each object the worse of its own state and the severity of its findings.
 """
 
 import heapq
@@ -152,7 +149,7 @@ def _choose_cards(
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
         rank = RANK[state_by_key[key]]
         is_linked = key in links and any(target in target_positions for target in links[key])
-        is_healthy = rank > RANK["warning"]  # the worst state has the lowest rank
+        is_healthy = rank > RANK["warning"]
         return is_healthy, not is_linked, rank, key
 
     top_keys = heapq.nsmallest(CARDS_MAX, state_by_key, key=priority)

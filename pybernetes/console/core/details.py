@@ -46,8 +46,6 @@ def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ..
     permissions: dict[str, tuple[Permission, ...]] = {}
     if "scale" in kind.subresources:
         permissions["scale"] = (patch._replace(subresource="scale"),)
-    # `HISTORY` maps a workload kind to the resource that holds its revisions, such as ReplicaSets
-    # for Deployments.
     if history := HISTORY.get(kind.name):
         permissions["restart"] = (get, patch)
         permissions["rollback"] = (

@@ -1,8 +1,4 @@
-"""Computes the web console's health overview: the findings, and how many objects are healthy.
-
-A finding is a diagnosed problem. The `Model` holds the objects that the user may list. Each object
-is shown as a card, with a state such as "ok", "idle" or "error".
-"""
+"""Computes the web console's health overview: the findings, and how many objects are healthy."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -30,6 +30,7 @@ class Model:
         self.workloads = Workloads()
         self.nodes = Nodes()
         self.routes: dict[Key, Route] = {}
+        """The Ingresses and the Gateway API routes."""
         self._pod_counts: dict[str, Counter[State]] = {}
         """The number of pods in each state, by namespace; "" has the totals."""
         self._resource_by_group_and_kind = {
@@ -130,7 +131,6 @@ class Model:
         _, old_state, _ = changes[0]
         _, new_state, _ = changes[-1]
         has_same_state = old_state == new_state
-        # `replace_pod` updates the pod in place; it returns False if the owner or labels differ.
         if old and new and has_same_state and self.workloads.replace_pod(old, new, new_state):
             return
         if old is not None:

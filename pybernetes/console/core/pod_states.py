@@ -16,6 +16,7 @@ State = Literal["ok", "busy", "idle", "warning", "error"]
 
 WORST_FIRST: Final[tuple[State, ...]] = ("error", "warning", "busy", "ok", "idle")
 RANK: Final = {name: index for index, name in enumerate(WORST_FIRST)}
+"""A sort key for states: the worst has the lowest rank."""
 
 STARTUP_SKEW: Final = timedelta(seconds=1)
 """Timestamps are in whole seconds, so those of one pod start can differ by this much."""

@@ -1,7 +1,4 @@
-"""Finds the objects that an object's fields refer to, which the web console lists as related.
-
-A `Key` is an object's name, namespace, kind and API group.
-"""
+"""Finds the objects that an object's fields refer to, which the web console lists as related."""
 
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,15 +1,7 @@
 """Computes what the web console shows beside one object: its findings and its related objects.
 
-A finding is a diagnosed problem. The related objects are the object's owners, the objects that use
-it, the objects that it uses or owns, and its pods. Each is shown as a card, with its state.
-
-Two types name an object. The console's `Key` has its name, namespace, kind and API group. The
-diagnosis package's `Ref` has a resource name, such as `pods`, in place of the group.
-
-The `Model` is the console's copy of the cluster. Its `snapshot` holds the objects, and its `routes`
-describe Ingresses and Gateway API routes. Its `workloads` are the owners of pods, and the pods
-without an owner. A root workload has no parent: a Deployment is one, and its ReplicaSets are its
-children.
+The related objects are the object's owners, the objects that use it, the objects that it uses or
+owns, and its pods. Each is shown as a card, with its state.
 """
 
 import heapq
@@ -94,10 +86,7 @@ def _owned_objects(model: Model, obj: Any) -> Iterator[Key]:
 
 
 def _referrers(model: Model, ref: Ref, obj: Any) -> list[Key]:
-    """Return the objects that refer to this one, or select it.
-
-    `references.of(x)` yields the keys of the objects that x names, such as the Secrets of a pod.
-    """
+    """Return the objects that refer to this one, or select it."""
     snapshot = model.snapshot
     object_key = key_of(ref)
     namespace_and_name = (ref.namespace, ref.name)
@@ -174,7 +163,6 @@ def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key
     snapshot = model.snapshot
     workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
     if workload is not None:
-        # A batch is a group of pods in the same state. The worst state has the lowest RANK.
         batches = list(workload.batches())
         ranked = [(RANK[batch.state], name) for batch in batches for name in batch.pods]
         names = [name for _, name in heapq.nsmallest(limit, ranked)]

@@ -34,10 +34,7 @@ class Sessions:
         return code
 
     def admit(self, hello: Hello, now_s: float) -> str | None:
-        """Return the client's session token; None if the client is refused.
-
-        `hello` is the client's first message. It has either a session token or a login code.
-        """
+        """Return the client's session token; None if the client is refused."""
         if session := _find(hello.session, self._sessions):
             self._sessions.remove(session)  # it is appended again as the most recently used
         elif code := _find(hello.login, self._expiry_s):

@@ -1,7 +1,4 @@
-"""Summarizes an object for the web console: a state, and a one-line detail such as "2/3 ready".
-
-The states are ok, busy (starting or rolling out), idle (finished or turned off), warning and error.
-"""
+"""Summarizes an object for the web console: a state, and a one-line detail such as "2/3 ready"."""
 
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

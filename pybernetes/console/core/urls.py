@@ -30,7 +30,7 @@ _LITERAL_PATH: Final = re.compile(r"/[\w.~/-]*", re.ASCII)
 
 
 def of(snapshot: Snapshot, obj: Any) -> list[str]:
-    """Return the URLs of an Ingress or an HTTPRoute. `snapshot` has the cluster's other objects.
+    """Return the URLs of an Ingress or an HTTPRoute.
 
     A wildcard host gets no URL. A path that is a regular expression is replaced by "/".
     """

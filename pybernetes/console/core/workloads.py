@@ -27,7 +27,11 @@ REVISION_DIGITS_MAX: Final = 19
 
 
 class Key(NamedTuple):
-    """Names a workload as an owner reference does. Keys sort by name."""
+    """Names a workload as an owner reference does. Keys sort by name.
+
+    The console uses keys. Findings and the snapshot use `Ref`s, which have a resource name, such as
+    `pods`, in place of the group.
+    """
 
     name: str
     namespace: str

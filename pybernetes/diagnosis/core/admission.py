@@ -2,8 +2,6 @@
 
 The controller copies the API server's error into an event or a condition. The patterns here parse
 those errors, which are worded as in Kubernetes.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import re
@@ -59,7 +57,7 @@ def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: dateti
             chain=(ref, *root),
             evidence=[message],
             next_steps=next_steps,
-            report_after=since + APPLY_GRACE,  # a missing object may be applied in a moment
+            report_after=since + APPLY_GRACE,
         )
 
     if match := _WEBHOOK_DENIAL.search(message):

@@ -1,12 +1,4 @@
-"""The rules of `pybernetes why` for HPAs that cannot find their target or its metrics.
-
-A `Cause` is one problem. Its `chain` leads from the examined object to the object at fault. If its
-`fallback_for` names an object, it is shown only if no better cause affects that object. Its
-`report_after` ends a grace period in which the problem may resolve itself: APPLY_GRACE lets other
-manifests be applied, and CONTROLLER_GRACE lets a controller react.
-
-`inquiry.snapshot` holds the cluster's objects. `steps.kubectl` builds a command to suggest.
-"""
+"""The rules of `pybernetes why` for HPAs that cannot find their target or its metrics."""
 
 from collections.abc import Iterator
 from datetime import timedelta

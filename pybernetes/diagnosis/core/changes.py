@@ -2,9 +2,6 @@
 
 `kubectl edit` alone changes the pods of only some workloads: pods and Jobs are immutable, and
 several controllers keep the pods that they have.
-
-Each piece of advice is a `Step`. Its `harm` tells the user what the command destroys or disturbs,
-and its `target` and `field` name what the command changes.
 """
 
 import json

@@ -1,11 +1,7 @@
 """The rules of `pybernetes why` for one container, above all for one that keeps exiting.
 
 pods.py calls `check` for each container. start_errors.py explains a container that cannot start at
-all, and probes.py one that runs. An `Inquiry` has the snapshot of the cluster and the current time.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. A
-`ContainerRun` is a container with its pod and status. The
-"tracer" emulates containers on hosts that forbid user namespaces, and its limits can fail them.
+all, and probes.py one that runs.
 """
 
 import signal
@@ -72,7 +68,6 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     if has_succeeded and run.restart_policy != "Always":
         return None
     if termination is not None and _will_not_restart(run):
-        # For a few seconds (APPLY_GRACE) after the exit, the failure is shown only on request.
         return explain_exit(inquiry, run, termination)._replace(
             report_after=clamp_time(termination.finished_at) + APPLY_GRACE
         )

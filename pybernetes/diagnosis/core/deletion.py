@@ -1,16 +1,4 @@
-"""The rules of `pybernetes why` for objects and Namespaces that stay in Terminating.
-
-The `Inquiry` holds the user's question and a snapshot of the cluster. Harmless states are reported
-only if the user asked about that very object (`wants_details`). A `Ref` names an object, and
-`Ref.to_all` all objects of a resource. The rules yield a `Cause` for each problem:
-
-- `chain` leads from the examined object to the object at fault. `affecting(ref)` puts `ref` at the
-  front of the chain.
-- `report_after` is the time until which the state counts as normal. `clamp_time` limits an object's
-  timestamp, so that adding a grace period cannot overflow.
-- `fallback_for` marks a vague cause, which is shown only if no better cause affects that object.
-- `next_steps` is advice for the user, built by `steps` and `changes`. Nothing is executed.
-"""
+"""The rules of `pybernetes why` for objects and Namespaces that stay in Terminating."""
 
 import re
 from collections.abc import Iterator

@@ -7,10 +7,6 @@ A diagnosis has four stages:
    Ingress -> Service -> Deployment -> ReplicaSet for a pod.
 3. Fallback causes, such as "the rollout is late", are dropped if another cause explains them.
 4. The causes that have the same root are merged into one `Finding`.
-
-A `Ref` names an object. A cause's `chain` is a tuple of refs that leads from the `examined` object
-to the `root`, which is at fault. Its grace period lasts until `report_after`. An `Inquiry` gives
-the rules the snapshot and the current time.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
@@ -339,7 +335,6 @@ def _finding_for(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
     examined_refs = {located.cause.examined for located in group}
     affected = examined_refs.union(*{located.affected for located in group})
     also_affects = sorted(filter(is_top_level, affected.difference(chain)))
-    # If a tool that manages the object would undo a step, point the user to that tool instead.
     next_steps, manager_evidence = managers.choose(
         inquiry.snapshot, cause.examined, cause.next_steps
     )

@@ -1,10 +1,6 @@
 """The rules of `pybernetes why` for NetworkPolicies that keep pods from reaching cluster DNS.
 
 Policies are evaluated with the same code that enforces them in the proxy.
-
-An `Inquiry` is one run of the diagnosis, on a `snapshot` of the cluster's objects. Its
-`wants_details` is true if the user asked about the examined object. A `Cause` is one problem; its
-`chain` leads from the examined object to the one at fault, which is called the `root`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -56,7 +52,6 @@ def blocking_policies(
     isolating = [
         policy for policy in policies if EGRESS in policy.rules and verdicts.selects(policy, client)
     ]
-    # `relax` makes the rules that depend on an unknown value match every peer.
     relaxed = [network_policies.relax(policy, EGRESS, depends_on_unknown) for policy in isolating]
     known_labels = namespace_labels or {well_known.NAMESPACE_NAME: NAMESPACE}
     server = model.cluster_dns(address or _UNKNOWN_ADDRESS).endpoint(known_labels)

@@ -2,10 +2,6 @@
 
 They report Gateways, listeners and routes with an unhealthy condition, and routes without a
 Gateway.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object. `report_after` delays a report:
-APPLY_GRACE, for example, leaves time for objects that are applied together to appear.
 """
 
 from collections.abc import Iterator

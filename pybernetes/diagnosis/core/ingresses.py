@@ -3,11 +3,6 @@
 They report a missing class, Service, port, Secret or address, and the problems that the built-in
 Ingress controller has with an Ingress. That controller "closes" an Ingress, and answers all its
 requests with 403, if an annotation that it does not support may restrict access.
-
-An `Inquiry` is one run of the command, and its `snapshot` holds the objects that could be read.
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault, and
-`report_after` ends its grace period. `steps` builds the advice, with a command to run.
-Harmless states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,7 @@
-"""What the rules of `pybernetes why`, which explains why objects are unhealthy, have in common.
+"""What the rules of `pybernetes why` have in common: their input and their result.
 
-A rule is a function that takes the `Inquiry`, which is the state of one diagnosis, and one object.
-It yields a `Cause` for each problem of that object. Equal causes are merged into a *finding*, which
-the user sees. Many problems are normal for a moment, so a cause can have a grace period.
+A rule is a function that takes the `Inquiry` and one object. It yields a `Cause` for each problem
+of that object. Many problems are normal for a moment, so a cause can have a grace period.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
@@ -40,7 +39,7 @@ _COMBINED_EVENT_PREFIX: Final = "(combined from similar events): "
 
 
 class Cause(NamedTuple):
-    """A rule's result for one object.
+    """One problem that a rule has found in one object.
 
     Causes with equal reason, summary and root form one finding.
     """

@@ -1,11 +1,6 @@
 """The rules of `pybernetes why` for Jobs and CronJobs.
 
 They report a Job that has failed, is retrying, cannot create pods, or is kept running by a sidecar.
-
-The `Inquiry` is one run of the command, and its `snapshot` holds the cluster's objects.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
-states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
@@ -133,7 +128,6 @@ def _check_sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     summary = f"{owner.title} cannot finish while container {names} keeps running."
     evidence = [f"Container {abbreviate(terminations)} has completed."]
     advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"
-    # `clamp_time` replaces a missing or extreme time, so that the addition cannot fail.
     last_exit = max(clamp_time(termination.finished_at) for termination in terminations.values())
     report_after = last_exit + SIDECAR_GRACE
     next_steps = changes.edit_pod_spec(inquiry, pod, advice)

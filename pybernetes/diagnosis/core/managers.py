@@ -1,12 +1,8 @@
 """Keeps `pybernetes why` from advising a change that a controller would undo.
 
 A manager is whatever keeps an object, or one of its fields, at a desired value: an owner, an
-operator, an autoscaler, or a job queue such as Kueue. If a step (one piece of advice) would change
-something that has a manager, `choose` replaces it by a step that points the user to that manager.
-
-A `Ref` names an object, and a `Field` is a path in it, such as `("spec", "replicas")`. The
-`Snapshot` holds what was read from the cluster. Its `find` returns typed objects of the common
-kinds, which BY_KIND and BY_RESOURCE list. Its `look_up` returns other kinds as JSON.
+operator, an autoscaler, or a job queue such as Kueue. If a step would change something that has a
+manager, `choose` replaces it by a step that points the user to that manager.
 """
 
 import re

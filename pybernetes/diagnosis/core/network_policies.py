@@ -6,8 +6,6 @@ or one that blocks the gateway (our built-in Ingress controller) from the backen
 Policies are evaluated with the same code that enforces them in the proxy, always for a connection
 from the gateway. To find out whether any client could connect, their rules are first relaxed to
 match every peer, so that only their ports decide.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,11 +1,8 @@
 """Compares an unschedulable pod with the nodes, so that `pybernetes why` can give exact advice.
 
 The scheduler says only "Insufficient cpu". This module finds out how much is missing, which pods
-hold it, and which `pybernetes up` command would make room. Amounts of CPU are in millicores.
-
-An `Inquiry` is one diagnosis: it has a snapshot of the cluster's objects, and `inquiry.cached(key,
-compute)` computes each value only once. *Evidence* is a list of sentences for the user, and `Steps`
-are the alternative fixes to suggest. A *real* node is one that is not simulated.
+hold it, and which `pybernetes up` command would make room. Amounts of CPU are in millicores. A
+*real* node is one that is not simulated.
 """
 
 import re
@@ -227,10 +224,7 @@ def _largest_allocatable(inquiry: Inquiry, resource: str) -> int:
 
 
 def _format_amount(resource: str, amount: int) -> str:
-    """Format an amount as a quantity, such as `500m` or `2Gi`, in the shortest notation.
-
-    The second argument of `format_like` is an example of the notation to use.
-    """
+    """Format an amount as a quantity, such as `500m` or `2Gi`, in the shortest notation."""
     if resource == CPU:
         return quantity.format_like(Decimal(amount) / _MILLI, "1")
     binary = quantity.format_like(Decimal(amount), "1Ki")

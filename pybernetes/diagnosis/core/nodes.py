@@ -1,11 +1,4 @@
-"""The rules of `pybernetes why` for nodes that are not ready, or under pressure.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
-states are reported only if the user asked about that object (`wants_details`).
-
-An `Inquiry` is one run of the command. Its `snapshot` holds the objects that were read from the
-cluster. `steps.kubectl` pairs a piece of advice with a command for the user to run.
-"""
+"""The rules of `pybernetes why` for nodes that are not ready, or under pressure."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -92,7 +85,7 @@ def check_any_ready(inquiry: Inquiry) -> Cause | None:
 
     def examine() -> Cause | None:
         nodes = inquiry.snapshot.list(Node)
-        # Unless `has_read` is true, the snapshot may lack some nodes, one of which may be ready.
+        # If the snapshot lacks some nodes, one of those may be ready.
         if not nodes or not inquiry.snapshot.has_read(Node) or any(map(is_ready, nodes)):
             return None
         return check_ready(inquiry, min(node.metadata.name for node in nodes))
@@ -127,7 +120,7 @@ def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:
         evidence.append(f"It has {pluralize(count, 'pod')}.")
     next_steps = steps.kubectl("Check the machine and its node agent (kubelet)", "describe", ref)
     summary = f'Node "{ref.name}" is not ready.'
-    # A new node needs a moment to become ready. Until then, the cause is shown only on request.
+    # A new node needs a moment to become ready.
     report_after = creation_time(node) + CONTROLLER_GRACE
     return Cause(
         reason="NodeNotReady",

@@ -1,12 +1,7 @@
 """The generic rules of `pybernetes why`, for kinds without their own, such as custom resources.
 
 They judge an object by its conventional conditions, such as Ready, and by its Warning events. This
-module also reports sync errors: the failed reconciles that our controllers list over gRPC.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object.
-A `Ref` identifies an object, and `Ref.to_all` all objects of a resource. `snapshot.look_up` returns
-the JSON of the objects by their refs.
+module also reports the controllers' sync errors.
 """
 
 from collections.abc import Iterator

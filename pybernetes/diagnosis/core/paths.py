@@ -3,9 +3,6 @@
 An Ingress depends on its Services, a Service on its pods, and a workload on the objects that it
 owns. A diagnosis walks down to find the objects that may explain a problem, and up to find those
 that a fault affects.
-
-A `Ref` identifies an object, and `inquiry.snapshot` holds the cluster's objects. A `GatewayObject`
-is an object of the Gateway API, such as a Gateway or an HTTPRoute.
 """
 
 from collections.abc import Iterable, Iterator

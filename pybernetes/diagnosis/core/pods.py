@@ -3,18 +3,6 @@
 `check` follows a pod's life (its PVCs, scheduling, containers and readiness), and reports the first
 stage that has a problem. The scheduler's message, which some rules parse, is worded as in
 Kubernetes.
-
-The `Inquiry` holds the user's question and a snapshot of the cluster. A `Ref` identifies an object.
-A `Cause` describes one problem:
-
-- `chain` lists the objects from the examined one to the one at fault. `cause.affecting(ref)` puts
-  another object in front, such as the pod that suffers from a node's problem.
-- `next_steps` is advice, often with a command. The modules `steps` and `changes` build it.
-- `report_after` is the end of a grace period, during which the state counts as normal.
-- `fallback_for` names an object. The cause is then shown only if no better one affects that object.
-
-A harmless state has the reason `WAITING`. It is reported only if the user asked about that very
-object (`inquiry.wants_details`).
 """
 
 import re

@@ -3,10 +3,6 @@
 A pod's status does not record probe results. The rules infer them from the times and counts of
 `Unhealthy` events, whose messages are worded as the kubelet's. The `kind` of a probe is the first
 word of such a message: "Readiness", "Liveness" or "Startup".
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
-The `Inquiry` has the cluster's objects and the current time. `clamp_time` makes a timestamp safe
-for arithmetic, and turns a missing one into the epoch. `seconds` makes a timedelta.
 """
 
 import shlex
@@ -122,7 +118,7 @@ def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> 
         else:
             first_attempt += seconds(_time_to_failure_threshold_s(startup_probe))
     # Give the probe time to pass, counted from its first attempt or the last change of the pod's
-    # Ready condition. Until `report_after`, the cause is only a warning.
+    # Ready condition.
     period_s = probe.period_seconds or _DEFAULT_PERIOD_S
     attempts_s = period_s * max(probe.success_threshold, 1) + SLACK_S
     report_after = max(first_attempt, last_transition(find_condition(run.pod, "Ready")))
@@ -247,7 +243,6 @@ def _probe_cause(
     effect = "is not ready" if kind == "Readiness" else "is killed"
     state = run.status.state.running or run.status.last_state.terminated
     started = state.started_at if state else inquiry.now
-    # Where the host forbids namespaces, containers run under ptrace. This is None for all others.
     traced_because = tracer.why_traced(inquiry, run.pod, run.container.name, started)
     advice = f"Fix the application, or correct its {kind.lower()}Probe"
     if kind == "Startup":

@@ -1,10 +1,7 @@
 """The rule of `pybernetes why` for a failed release of a workload that has automatic rollback.
 
-Automatic rollback is a feature of Pybernetes for Deployments, StatefulSets and DaemonSets. Its
-controller restores the previous pod template, and records that in a condition and an annotation.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One that
-`spares_dependents` does not affect the Services in front of its object.
+The controller records a rollback in a condition and an annotation of the workload; see
+`contracts/auto_rollback.py`.
 """
 
 from collections.abc import Iterator
@@ -44,7 +41,6 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     last_rollback = state.last
     log = None
     if last_rollback is not None and last_rollback.log:
-        # The annotation holds the end of the failed container's log, encrypted ("sealed").
         log = LogRequest(
             ref.namespace,
             last_rollback.failure.pod,
@@ -63,7 +59,6 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
         next_steps = steps.advise("Fix the template") + changes.retry_rollout(workload)
     elif last_rollback is not None and last_rollback.changed:
-        # These ConfigMaps and Secrets have changed since the restored revision was rolled out.
         changed = ", ".join(last_rollback.changed)
         next_steps = steps.advise(
             f"{advice}. Until then, new pods start with the changed {changed}"

@@ -1,7 +1,6 @@
 """Finds the node agent's Warning events about one run of a container.
 
-A run lasts from one start of the container to its exit. `pybernetes why` uses the events as
-evidence.
+`pybernetes why` uses the events as evidence.
 """
 
 from datetime import datetime, timedelta
@@ -29,7 +28,6 @@ def find_message(
     since = clamp_time(started)
     if reason in AT_CREATION:
         since -= CREATION_MAX
-    # `warning_events` returns the newest event first.
     if back_offs := inquiry.warning_events(pod, "BackOff"):
         since = min(since, first_seen(back_offs[0]))
     for event in inquiry.warning_events(pod, reason):

@@ -50,10 +50,7 @@ class _NearMiss(NamedTuple):
 
 
 def advise_on_selector(inquiry: Inquiry, service: Service) -> tuple[list[str], Steps]:
-    """Return the evidence, and the steps that the user should take, if a selector matches no pod.
-
-    `inquiry` is the running diagnosis. It holds a snapshot of the cluster's objects, and a cache.
-    """
+    """Return the evidence and the steps for the user, if a selector matches no pod."""
     ref = Ref.of(service)
     selector = service.spec.selector
     advice = "Correct the selector, or create pods that match it"

@@ -1,13 +1,7 @@
 """The rules of `pybernetes why` for Services.
 
 They report a Service without endpoints or an address, a wrong target port, and a port on which the
-proxy cannot listen. The proxy, our kube-proxy, listens on each address of a Service in user space.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
-only if the user asked about that object (`wants_details`).
-Until its `report_after` time, a cause is shown only on request, since related objects may still
-be on their way. A `waiting_cause` describes a state that is not a fault.
+proxy cannot listen. The proxy listens on each address of a Service in user space.
 """
 
 from collections.abc import Iterator

@@ -3,10 +3,6 @@
 Pybernetes can run several nodes on one machine. The scheduler treats their host ports as separate,
 but they are all that machine's, so the second pod that listens on a port fails. That does not
 apply to the nodes of a strict cluster, if they have their own networks.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
-A `Finding` is a problem as the user sees it. The `Inquiry` holds the snapshot of the cluster that
-is being diagnosed, and a `ContainerRun` is a container together with its pod and its status.
 """
 
 import re
@@ -93,7 +89,6 @@ def with_hint(finding: Finding) -> Finding:
 
     This covers the ports that containers do not declare, which `check` cannot see.
     """
-    # `wants_log` is the request with which the lines in `finding.log` were fetched.
     is_on_host = finding.wants_log is not None and finding.wants_log.has_host_network
     if is_on_host and any(map(_IN_USE.search, finding.log)):
         return steps.with_cause(finding, _SHARED_PORTS_EXPLANATION, steps.advise(_ADVICE))

@@ -2,12 +2,6 @@
 
 They recognize the message in its status: a failed image pull, a missing ConfigMap or Secret, a
 volume that cannot be mounted, a field that needs root, or a wrong command.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Its
-`report_after` allows a new pod a few seconds (APPLY_GRACE), because a missing object may come later
-in the same manifest. The functions of `steps` and `changes` only build advice for the user;
-they run nothing. `Inquiry` holds the cluster's objects, and a `ContainerRun` is one container of a
-pod, with its status.
 """
 
 import re

@@ -1,9 +1,8 @@
 """Builds steps: the pieces of advice of `pybernetes why`, usually with a command to paste.
 
 A step also records which field its command changes, and what the command deletes or interrupts (its
-*harm*). The diagnosis rules build commands only with this module and `changes.py`.
-`managers.choose` then decides which steps are shown for a finding (a diagnosed problem), and in
-which order.
+*harm*). The rules build commands only with this module and `changes.py`, and never run them.
+`managers.choose` then decides which steps are shown for a finding, and in which order.
 """
 
 import shlex

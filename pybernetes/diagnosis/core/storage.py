@@ -1,10 +1,6 @@
 """The rules of `pybernetes why` for PVCs that are missing, unbound or lost.
 
 Some rules parse the messages of events, and rely on Kubernetes' wording of them.
-
-An `Inquiry` is one run of the command, and its `snapshot` holds the objects that could be read.
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault, and
-`report_after` ends its grace period. `steps` builds the advice for the user.
 """
 
 import json

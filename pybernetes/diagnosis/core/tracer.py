@@ -1,14 +1,10 @@
 """Recognizes container failures that the tracer may have caused, for `pybernetes why`.
 
-If a host restriction, such as AppArmor, forbids user namespaces, the node runs each container under
-a ptrace-based tracer that emulates them. The emulation has limits: a traced container cannot mount,
-for example. There are two signs that a container has hit such a limit:
+The tracer has limits: a traced container cannot mount, for example. There are two signs that a
+container has hit such a limit:
 
 - The node agent has recorded a `TracerLimit` event.
 - A `NotIsolated` event shows that the container is traced, and its log has a typical error.
-
-A *run* is one execution of a container. An `Inquiry` gives access to the cluster's objects and
-events. A `Finding` is a diagnosed problem, and `Steps` are the advice that is printed with it.
 """
 
 import re
@@ -81,7 +77,6 @@ def with_log(finding: Finding, log: Sequence[str]) -> Finding:
     limit, and advises how to avoid the tracer.
     """
     finding = replace(finding, log=tuple(log))
-    # `wants_log` is the finding's request for this log.
     traced_because = finding.wants_log.traced_because if finding.wants_log else None
     if traced_because is None:
         return finding

@@ -3,9 +3,6 @@
 An Event outlives the repair of its cause, and expires although the cause remains. The other rules
 therefore decide from the objects' state wherever they can, and the events that they cover are
 ignored here.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object.
 """
 
 from collections.abc import Iterable, Iterator
@@ -149,7 +146,6 @@ def _summarize_events(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
     newest = newest_first[0]
     distinct_messages = list(dict.fromkeys(map(message_of, newest_first)))
     source = newest.reporting_component or newest.source.component or "A component"
-    # Until this grace period ends, the cause is shown only on request.
     report_after = min(map(first_seen, newest_first)) + CONTROLLER_GRACE
     summary = f"{source} warns about {ref.title}."
     next_steps = steps.kubectl("Check its events", "describe", ref)

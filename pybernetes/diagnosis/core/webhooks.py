@@ -5,10 +5,6 @@ Our API server keeps a Warning event for each such webhook, with these fields:
 - `involvedObject` is the object that configures the webhook: a webhook configuration or a CRD.
 - `involvedObject.fieldPath` is `webhooks{NAME}` for an admission webhook, and empty otherwise.
 - `related` has the kind and the namespace of the object in the failed request.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
-`spares_dependents` says that the problem does not affect the Services in front of that object.
-An `Inquiry` is one run of the command, and its `snapshot` holds what was read from the cluster.
 """
 
 from collections.abc import Iterator

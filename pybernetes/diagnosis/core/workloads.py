@@ -1,14 +1,6 @@
 """The rules of `pybernetes why` for Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 They report pods that cannot be created, and stuck rollouts. Existing pods are examined separately.
-
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
-only if the user asked about that object (`wants_details`).
-
-An `Inquiry` is one run of `why` over a snapshot of the cluster. `rollbacks.check` reports a failed
-release of a workload that uses Pybernetes' automatic rollback. `admission.explain_refusal` turns
-the API server's message for a refused creation into a Cause.
 """
 
 from collections.abc import Iterator
@@ -172,7 +164,7 @@ def _check_rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
 
     def recently_failed_pods_by_owner() -> dict[str, list[Pod]]:
         pods_by_owner_uid: dict[str, list[Pod]] = {}
-        for pod in inquiry.snapshot.suspect_pods():  # all but the plainly healthy ones
+        for pod in inquiry.snapshot.suspect_pods():
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
                 ended = max(creation_time(pod), last_transition(find_condition(pod, "Ready")))
                 if inquiry.now < ended + FAILED_POD_LIFETIME:

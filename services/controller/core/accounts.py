@@ -58,7 +58,10 @@ ACCOUNTS: Final[Mapping[str, str | None]] = {
     "bootstrap-signer": "bootstrap-signer",
     "garbage-collector": "generic-garbage-collector",
 }
-"""Every controller, and its ServiceAccount in kube-system. None: the program's own identity."""
+"""Each controller's ServiceAccount in kube-system; None stands for the program's own identity.
+
+The keys are the controllers' names without the suffix `-controller`.
+"""
 
 
 def user_of(controller: str) -> str | None:

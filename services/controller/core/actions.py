@@ -68,7 +68,7 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class Patch:
-    """Apply a merge patch to the object with this uid."""
+    """Apply a merge patch, in which None removes a field, to the object with this uid."""
 
     obj: Object
     tree: Json

@@ -1,5 +1,8 @@
 """Controller references: which objects an owner keeps, adopts or releases.
 
+To *claim* objects is to adopt the orphans that match the owner's selector, and to release the owned
+objects that do not.
+
 Source: Kubernetes pkg/controller/controller_ref_manager.go.
 """
 

@@ -80,8 +80,6 @@ class GarbageCollector:
         They are enqueued again after a CRD change. The dictionary serves as an ordered set.
         """
         context.discovery.add_handler(self._crds_changed.set)
-        # Clients can wait until the controllers are idle. `progress` asks `left` for the pending
-        # work, and asks again after each `moved()`.
         self._progress = context.client.progress
         self._progress.add(self)
         self._controller = context.controller(
@@ -198,7 +196,7 @@ class GarbageCollector:
         Kubernetes: `processGraphChanges`.
         """
         # A new informer may add an object that the graph still has from an earlier informer. That
-        # copy is removed first. `change` returns the UIDs of the affected objects.
+        # copy is removed first.
         if old is None and new is not None and (stale := self._graph.get(new.metadata.uid)):
             for uid in self._graph.change(stale, None):
                 self._controller.queue.add(uid)

@@ -87,7 +87,7 @@ class Autoscaler:
         """By node: since when it has been expected to become Ready."""
         self._scan_due_s = 0.0
         self._is_busy = True
-        progress.add(self)  # progress reports then use `name` and `left`
+        progress.add(self)
 
     def left(self) -> Iterator[str]:
         """Yield the pending work, for progress reports. Waiting for a scale-down is not work."""
@@ -104,7 +104,7 @@ class Autoscaler:
             self._is_busy = True
             pause_s = await self._step()
             self._is_busy = False
-            self._progress.moved()  # wakes those who wait for the pending work to finish
+            self._progress.moved()
             await timers.sleep(min(SCAN_S, pause_s))
             # Wait for a change or the next scan. While nodes are starting, look again sooner.
             until_scan_s = self._scan_due_s - timers.source().time()

@@ -51,7 +51,6 @@ class Observed:
         self._daemon_sets = informers.of(DaemonSet)
         informers.of(Pod).add_handler(self._on_pod)
         informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
-        # Each `follow_` function adds informer handlers that keep a part of `cluster` up to date.
         follow_nodes(informers, cluster, self._signal_change)
         follow_volumes(
             informers, cluster.volumes, on_change=lambda _name: None, wake=self._signal_change
@@ -110,8 +109,7 @@ class Observed:
     def _signal_change(self, changes: frozenset[Change], *, claim: str = "") -> None:
         """Set `changed` if the cluster has changed while pods are pending.
 
-        `changes` has the kinds of change, as the methods of `cluster` return them. `claim` is
-        unused, but belongs to the signature of the scheduler's callback.
+        `claim` is unused, but belongs to the signature of the scheduler's callback.
         """
         if changes and self.pending:
             self.changed.set()

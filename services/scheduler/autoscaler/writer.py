@@ -1,7 +1,6 @@
 """The node autoscaler's writes to pods and nodes: events, taints, evictions and statuses.
 
-The autoscaler works in steps, each of which decides a `ScaleUp` and a `ScaleDown` from the current
-state. A refusal is the reason why a pending pod gets no new node.
+A refusal is the reason why a pending pod gets no new node.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence

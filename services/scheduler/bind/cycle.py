@@ -1,7 +1,4 @@
-"""The binding cycle: prepares a pod's volumes and devices, then binds it to its node.
-
-Meanwhile the pod is "assumed": the scheduler's cache already counts it on that node.
-"""
+"""The binding cycle: prepares a pod's volumes and devices, then binds it to its node."""
 
 import asyncio
 
@@ -48,7 +45,6 @@ class BindingCycle:
         if device_error is not None:
             return Outcome.FAILED, device_error
 
-        # `Binder.bind` first binds any devices that are not bound yet, and then the pod.
         is_dra_enabled = profile.devices is not None
         outcome, message = await self._pod_binder.bind(
             pod.pod, plan.node, binds_devices=is_dra_enabled

@@ -4,11 +4,9 @@ PreBind (`bind`) writes the allocations that the scheduler has chosen, and reser
 the pod. Unreserve (`unreserve`) takes the reservations back if the binding fails. PostFilter
 (`post_filter`) frees a claim whose allocation keeps its own pod unschedulable.
 
-If a pod asks for devices as extended resources, the scheduler creates the claim itself. Such an
-extended claim from an earlier, failed attempt is a *leftover*.
+An extended claim (see `core/devices/inventory.py`) from an earlier, failed attempt is a *leftover*.
 
-`cluster.devices` is the scheduler's cache of claims. It also holds the *assumed* allocations, which
-are chosen but not yet written. `apply_write` updates it without waiting for the watch event.
+Each write is applied to the cache at once, without waiting for the watch event.
 """
 
 import asyncio
@@ -112,7 +110,6 @@ class DeviceBinder:
         """Return "" if a pod's devices are ready, the reason for a failure, or None if pending."""
         if not self._cluster.is_assumed(pod.metadata.uid):  # it has lost its place on the node
             return PREEMPTED
-        # `readiness` gives the same three kinds of result for a single claim.
         results = [readiness(claim) for claim in self._cluster.devices.claims_of(pod)]
         for failure in results:
             if failure:

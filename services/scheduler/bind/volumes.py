@@ -1,8 +1,6 @@
 """Volume PreBind: writes the decisions for a pod's PVCs, and waits until they are bound.
 
-A `Plan` has the chosen node, the pairs of an existing PV and a PVC (`bindings`), and the PVCs that
-need a new volume (`provisions`). Meanwhile the pod is *assumed*: the scheduler's cache, `Cluster`,
-counts it on that node. A pod that stops being assumed is reported as preempted.
+A pod that stops being assumed meanwhile is reported as preempted.
 
 The controller manager's PV binder completes each binding and triggers provisioning.
 """

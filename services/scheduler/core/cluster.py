@@ -1,11 +1,9 @@
 """The scheduler cache: nodes, and the pods that are bound to or assumed on them.
 
-An assumed pod has been assigned a node, but its binding has not appeared in the watch yet. It
-counts like a bound pod, so that the next decision does not reuse its resources.
+An assumed pod counts like a bound one until its binding appears in the watch, so that the next
+decision does not reuse its resources.
 
-A `NodeInfo` holds a node's pods and their totals. Its `node` is None if pods name a Node that is
-not in the cache. An update returns a set of `Change`s, by which the queue decides which
-unschedulable pods to retry. A large cluster also has a *node table*: the nodes as NumPy columns.
+An update returns a set of `Change`s, by which the queue decides which unschedulable pods to retry.
 """
 
 from collections import Counter
@@ -111,8 +109,7 @@ class Cluster:
     def may_fit_on(self, node_name: str) -> Callable[[Size], bool]:
         """Return a predicate for the pod sizes that may fit now that a pod has left this node.
 
-        A `Size` is a pod's priority and requests. A pod with a higher priority than some assigned
-        pod always passes, since it may preempt.
+        A pod with a higher priority than some assigned pod always passes, since it may preempt.
         """
         node = self._nodes.get(node_name)
         min_priority = min(self.priorities, default=0)
@@ -166,7 +163,6 @@ class Cluster:
         is_newly_bound = cached is None or old_node_name != node_name or uid in self._assumed
         self._assumed.discard(uid)
         has_same_metadata = cached is not None and _has_same_metadata(cached.pod, pod)
-        # `held_spec` is the spec with the resources that the pod holds during a resize.
         if cached is not None and has_same_metadata and held_spec(cached.pod) == held_spec(pod):
             # Only the start time needs storing, because preemption sorts its victims by it.
             if cached.pod.status.start_time != pod.status.start_time:

@@ -1,9 +1,4 @@
-"""Chooses a node for a pod in the current cluster: its nominated node first, then all nodes.
-
-`nominations.rejection` runs all filters for one node, allowing for the pods that are nominated to
-it, and returns None if the pod fits. A cached node's `.node` is None while only its pods have been
-seen, but no Node object.
-"""
+"""Chooses a node for a pod in the current cluster: its nominated node first, then all nodes."""
 
 import random
 from collections.abc import Mapping

@@ -1,9 +1,6 @@
 """Explains a pod's placement, or why it is pending: each plugin's current result for each node.
 
 It repeats the scheduling decision on all nodes, without sampling and without side effects.
-
-A `Profile` is a scheduler's set of plugins. `Nominations` holds the pods that wait for a node after
-a preemption; `Nominations.rejection` runs the filter plugins with those pods taken into account.
 """
 
 from collections.abc import Mapping, Sequence
@@ -80,7 +77,6 @@ def _explain(
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 
-        # `Columns` computes the same as `evaluate_nodes`, but on arrays of all nodes at once.
         rejections, feasible_names, scores_by_plugin = cluster.view(Columns).evaluate(
             pod, profile, nominations
         )

@@ -83,7 +83,6 @@ def parse_rejections(
     }
     unresolvable = fields.get("FailedAndUnresolvableNodes", {})
     rejected |= {**fields.get("FailedNodes", {}), **unresolvable}
-    # A rejection is final if preemption cannot resolve it.
     return {
         name: Rejection(extender.url_prefix, (reason,), is_final=name in unresolvable)
         for name, reason in rejected.items()

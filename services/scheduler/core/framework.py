@@ -3,8 +3,6 @@
 A plugin is one file. It filters nodes, scores them, or both. In `wakes_on` it declares which
 cluster events can change its result (queueing hints), so that the queue retries nothing in vain.
 
-`Amounts` maps resource names, such as `cpu`, to integers. `PODS` is the resource name `pods`.
-
 Source: kube-scheduler framework/interface.go.
 """
 
@@ -94,8 +92,6 @@ class PodInfo:
 
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
-        # During an in-place resize, a pod holds the larger of its old and new requests on its node.
-        # `held_spec` returns the spec with those requests.
         needs = needs_of(held_spec(pod))
         namespace = pod.metadata.namespace
         claims = {  # a dict, to drop duplicates and keep the order
@@ -351,5 +347,8 @@ class Wake(Protocol):
     """Retries the unschedulable pods that a change may help."""
 
     def __call__(self, changes: frozenset[Change], *, claim: str = "") -> None:
-        """With `claim`, the namespace/name of a PVC or ResourceClaim, retry only its pods."""
+        """Unless `claim` is empty, retry only the pods of that PVC or ResourceClaim.
+
+        A claim is given as namespace/name.
+        """
         ...

@@ -3,12 +3,10 @@
 InterPodAffinity and PodTopologySpread ask how many matching pods each domain (a zone, say) has.
 Such a question is a `CountQuery`, and its result is a `Tally`.
 
-Pods with the same namespace and labels form a group, whose key is `pod.alike`, a `Likeness`. A
-query is matched against one example per group. It is counted in full once, and then updated as pods
-are added, changed or removed.
+Pods with the same `Likeness` form a group. A query is matched against one example per group. It is
+counted in full once, and then updated as pods are added, changed or removed.
 
 `_PlacedTerms` answers the reverse question: which affinity terms of assigned pods match a new pod?
-A `Term` is a pod selector with its namespaces and its topology key.
 """
 
 from collections import Counter, OrderedDict
@@ -112,7 +110,7 @@ class _PodGroup:
 class _PlacedTerms(Generic[K]):
     """The affinity terms of assigned pods, with the pod count per topology domain.
 
-    An entry (K) is a `Term`, or a `Preference`, which is a term with a weight.
+    An entry (K) is a `Term` or a `Preference`.
     """
 
     def __init__(self, term_of: Callable[[K], Term]) -> None:

@@ -55,7 +55,6 @@ def needs_of(spec: PodSpec) -> PodNeeds:
         for container in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
-    # `put` returns the value that it stores.
     return _needs_cache.get(key) or _needs_cache.put(key, _compute_needs(spec))
 
 

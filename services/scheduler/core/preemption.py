@@ -8,11 +8,6 @@ The search stops sooner in a large cluster, and for a pod whose victims can only
 simulation, that is, by rerunning the filter plugins. If no node helps, the nodes are counted by
 reason for the pod's "0/N nodes are available" message.
 
-`PodInfo.pod` and `NodeInfo.node` are the API objects; the latter is None while only the node's pods
-have been observed. `PodInfo.alike` (a `Likeness`) is a pod's namespace, labels and whether it is
-terminating. `Unschedulable` is the result of a failed scheduling attempt, with each node's
-`Rejection`. A rejection `is_final` if evicting pods cannot resolve it.
-
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """
 
@@ -58,7 +53,7 @@ _PRIORITY_MIN = -(1 << 31)
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
-    """A preemption candidate: a node and its victims."""
+    """A preemption candidate: a node, and the victims whose eviction would make room on it."""
 
     node: str
     victims: tuple[PodInfo, ...]
@@ -99,7 +94,6 @@ class PreemptionEvaluator:
         self._cluster = cluster
         self._nominations = nominations
         self._rng = rng
-        # With `needs_labels`, an empty selector or a pod without labels matches nothing.
         self.pdbs = PdbIndex(needs_labels=True)
         self._last_fruitless_search: tuple[Unschedulable, Declined] | None = None
         """The last fruitless search: its input, and its result."""
@@ -310,8 +304,6 @@ class PreemptionEvaluator:
         if lowest_priority >= pod.priority:
             return NO_VICTIMS
         evictable = [other for other in node.pods.values() if other.priority < pod.priority]
-        # An excess is something that the node's pods hold too much of for `pod` to fit, such as
-        # CPU.
         excesses = selector.find_excesses(node, evictable)
         if isinstance(excesses, Rejection):
             return excesses
@@ -320,8 +312,7 @@ class PreemptionEvaluator:
             evictable = [
                 other for other in evictable if any(excess.held(other) for excess in excesses)
             ]
-        # `selector.select` spares pods in this order: first those protected by a PDB, then by
-        # importance.
+        # Pods are spared in this order: first those protected by a PDB, then by importance.
         evictable.sort(key=self._importance)
         violating = set()
         if self.pdbs:

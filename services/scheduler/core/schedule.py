@@ -1,8 +1,5 @@
 """The scheduling algorithm: the best node for one pod, or the reasons why there is none.
 
-A `Profile` lists the enabled plugins. A `Rejection` is one plugin's reasons for refusing a node; it
-`is_final` if evicting pods would not help.
-
 Source: kube-scheduler schedule_one.go, framework/types.go (FitError).
 """
 

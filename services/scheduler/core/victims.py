@@ -3,9 +3,8 @@
 All pods of lower priority start out as victims. Each is then reprieved, in order, if the
 incoming pod still fits beside it.
 
-Most plugins can report an `Excess`: by how much a limit is exceeded, and how much of it each pod
-holds. For them the check is arithmetic. The others are simulated on the cluster cache: pods are
-removed from the node and added back.
+Most plugins can report an `Excess`. For them the check is arithmetic. The others are simulated on
+the cluster cache: pods are removed from the node and added back.
 
 For example, a node lacks 2 CPUs, and the lower pods A, B and C hold 1, 2 and 1. Evicting all would
 free 4, so the *slack* is 2. A is reprieved, which leaves 1. B does not fit into that, and is the
@@ -52,11 +51,10 @@ class VictimSelector:
             _Filter(
                 plugin,
                 excesses=getattr(plugin, "excesses", None),
-                # `wakes_on` has the kinds of cluster changes that can lift the plugin's rejection.
                 depends_on_pods=bool(plugin.wakes_on & _POD_CHANGES),
             )
             for plugin in profile.filters
-            if concerns(plugin, pod)  # skips the plugins that cannot reject this pod anywhere
+            if concerns(plugin, pod)
         ]
         simulated = (
             entry for entry in self._filters if entry.depends_on_pods and entry.excesses is None

@@ -22,8 +22,7 @@ def follow_devices(
 ) -> None:
     """Keep `devices`, the scheduler's inventory, in sync with the informers.
 
-    `on_claim_changed` is called for each pod of a claim whose status has changed. `wake` retries
-    the unschedulable pods that a kind of change may help.
+    `on_claim_changed` is called for each pod of a claim whose status has changed.
     """
     pods = informers.of(Pod)
     pods.add_index("resource claim", device_claims.claim_keys)
@@ -35,7 +34,6 @@ def follow_devices(
             devices.set_claim(new)
         elif old is not None:
             devices.remove_claim(old)
-        # An "extended" claim is one that the scheduler created for a pod's extended resources.
         is_extended_deleted = (
             new is None
             and old is not None

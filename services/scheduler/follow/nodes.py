@@ -18,13 +18,12 @@ def follow_nodes(
     wake: Wake,
     on_removed: Callable[[str], None] = lambda name: None,
 ) -> None:
-    """Sync `cluster` with the informers; `wake` retries the pods that a change may help.
+    """Sync `cluster` with the informers.
 
     Kubernetes: `addNodeToCache`, `updateNodeInCache`, `deleteNodeFromCache`.
     """
 
     def on_node(old: Node | None, new: Node | None) -> None:
-        # `set_node` and `remove_node` return the kinds of `Change` that occurred.
         if new is not None:
             wake(cluster.set_node(new))
         elif old is not None:

@@ -16,11 +16,7 @@ Controller = ReplicaSet | StatefulSet | ReplicationController
 
 
 def follow_owners(informers: Informers, owners: OwnerSelectors, wake: Wake) -> None:
-    """Keep the selectors in `owners` up to date with the informers.
-
-    The setters of `owners` return whether a selector changed. If so, `wake` retries the
-    unschedulable pods that the change may help.
-    """
+    """Keep the selectors in `owners` up to date with the informers."""
     changed = frozenset({Change.OWNERS})
 
     def on_service(old: Service | None, new: Service | None) -> None:

@@ -1,8 +1,4 @@
-"""Watches PVCs, PVs, StorageClasses, attached volumes and the capacity of CSI drivers.
-
-Each `follow_` function keeps one part of the scheduler's state current, and the tuple before it
-lists the kinds that it watches. `wake` retries the unschedulable pods that a change may help.
-"""
+"""Watches PVCs, PVs, StorageClasses, attached volumes and the capacity of CSI drivers."""
 
 from collections.abc import Callable
 
@@ -30,8 +26,7 @@ def follow_volumes(
     """Sync `volumes` with the informers.
 
     `on_change` gets the `namespace/name` of each changed PVC. For a changed PV, it gets the key of
-    the PV's claim ("" without one), and the PV's name. `wake(..., claim=KEY)` retries only the pods
-    that use that PVC; an empty key sets no such restriction.
+    the PV's claim ("" without one), and the PV's name.
     """
 
     def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:

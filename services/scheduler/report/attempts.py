@@ -43,7 +43,7 @@ class Attempts:
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
         """Record a finished attempt to schedule the pod of the queue entry `queued`."""
-        profile = scheduler_of(queued.pod.pod)  # `queued.pod` is a PodInfo, which wraps the Pod
+        profile = scheduler_of(queued.pod.pod)
         key = result.value, profile
         _histogram_for(self.duration_s, key, ATTEMPT_BUCKETS_S).observe(now_s - queued.popped_s)
         if result is Result.SCHEDULED:

@@ -124,7 +124,6 @@ def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new_status: Json) ->
     patch = {}
     for name, old_histogram in old_histograms.items():
         histogram = new_status.get(name, {})
-        # In a merge patch, None removes a key.
         weights = dict.fromkeys(old_histogram.bucket_weights) | histogram.get("bucketWeights", {})
         patch[name] = {**histogram, "bucketWeights": weights}
     return patch

@@ -3,8 +3,8 @@
 Each metric proposes a replica count (`metrics.py`), and the highest one wins. It is then stabilized
 and limited (`behavior.py`), and written to the target's scale subresource.
 
-`reconcile` does no I/O. It yields actions, and its caller performs each before resuming it. It
-returns the `History` of recent recommendations and scale events, for the next reconcile.
+`reconcile` returns the `History` of recent recommendations and scale events, for the next
+reconcile.
 
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (reconcileAutoscaler).
 """
@@ -270,7 +270,7 @@ def _patch_replicas(
     builder: _StatusBuilder,
 ) -> Generator[Action, None, bool]:
     """Patch the target's replicas, and set the conditions; return whether the patch succeeded."""
-    outcome = Outcome()  # filled in when the TryPatch is performed
+    outcome = Outcome()
     event_text = f"New size: {desired}; reason: {reason}"
     patch = {"spec": {"replicas": desired}}
     yield TryPatch(scale, patch, subresource="scale", is_versioned=False, outcome=outcome)

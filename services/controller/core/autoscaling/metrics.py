@@ -1,7 +1,6 @@
 """Evaluates each metric of an HPA to a replica count, or to the reason why it has none.
 
-The module `replicas` does the arithmetic: `group_pods` sorts the pods into ready, unready and
-missing, and the `for_*` functions return a desired replica count.
+The module `replicas` does the arithmetic.
 
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (computeStatusFor...).
 """
@@ -240,7 +239,7 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, workload: Work
     if reading.error:
         # Before 1.37, Kubernetes had the separators of this message in the wrong places.
         text = "unable to get metric {} on {} {}/{}: {}"
-        if workload.release.disables("1.37"):  # the emulated release is older than 1.37
+        if workload.release.disables("1.37"):
             text = "unable to get metric {}: {} on {} {}/{}"
         where = (object_ref.kind, workload.namespace, object_ref.name)
         raise MetricError(text.format(name, *where, reading.error))

@@ -1,8 +1,6 @@
 """The VPA updater: finds pods whose requests differ from the recommendation, and acts on them.
 
-It resizes such a pod in place, or evicts it so that its replacement gets the new requests. The
-caller performs each yielded action before it resumes the generator, so the `Outcome` of a
-`TryPatch` or `TryEvict` is filled in by the line after the `yield`.
+It resizes such a pod in place, or evicts it so that its replacement gets the new requests.
 
 Unlike in Kubernetes' VPA, `minReplicas` applies only to evictions. In-place resizes ignore it,
 because they remove no pod.

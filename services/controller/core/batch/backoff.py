@@ -40,7 +40,6 @@ class Failures:
         """
         if pod.status.phase == "Succeeded":
             return Failures(self.recent, max(self.succeeded_at, finish_time(pod)))
-        # `was_removed` means that the Job controller deleted the pod as surplus.
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid

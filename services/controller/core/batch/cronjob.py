@@ -63,8 +63,8 @@ class Observed:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the status, create the Job that is due, and delete old Jobs.
 
-    The creation and the deletions share a `Batch`, whose writes are independent. So a full quota
-    does not prevent the deletions, and a refused deletion does not prevent the new Job.
+    The creation and the deletions share a `Batch`, so that a full quota does not prevent the
+    deletions, and a refused deletion does not prevent the new Job.
 
     Kubernetes: `sync`.
     """

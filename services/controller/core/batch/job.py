@@ -1,8 +1,7 @@
 """The Job reconciler: runs pods until enough have succeeded, and counts them exactly.
 
-Each reconcile removes the finalizer from pods that the status accounts for, writes the status once,
-and then creates or deletes pods. A Job ends in two steps: it gets an interim condition
-(FailureTarget or SuccessCriteriaMet), and the final one once all its pods have terminated.
+Each reconcile removes the finalizer from pods that the status accounts for (see `tracking`), writes
+the status once, and then creates or deletes pods. A Job ends in two steps (see `job_conditions`).
 
 Source: Kubernetes pkg/controller/job/job_controller.go.
 
@@ -77,13 +76,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = "Skipped Job sync because completion mode is unknown"
         yield RecordEvent(job, "Warning", "UnknownCompletionMode", text)
         return
-    # Adopt the matching orphans, which get the finalizer TRACKING, and release the pods that no
-    # longer match the selector.
     owned = yield from claim(job, job.spec.selector, observed.pods, TRACKING)
     if any(controller_of(pod.metadata) is None for pod in owned):
         return  # adopted pods are counted once the cache shows their ownerReference
-    # A pod is "tracked" while it has the finalizer that keeps it until the status has counted it.
-    # Its `Step` is what that bookkeeping does next; RELEASE removes the finalizer.
     counts = tracking.count(job, owned)
     stored_interim = job_conditions.interim_condition(job)
     new_interim = (

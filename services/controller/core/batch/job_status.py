@@ -1,9 +1,8 @@
 """Computes a Job's status: counts, indexes and ordered conditions.
 
-A finished pod is counted exactly once, in three writes: its uid is added to
-status.uncountedTerminatedPods, its finalizer is removed (it is "released"), and then the uid is
-exchanged for an increment of status.succeeded or status.failed. This module does the first and
-the last.
+Of the three writes that count a finished pod (see `tracking`), this module does the first and the
+last: it adds the uid to status.uncountedTerminatedPods, and later exchanges it for an increment of
+status.succeeded or status.failed.
 
 Source: Kubernetes pkg/controller/job/job_controller.go (syncJob, enactJobFinished).
 """
@@ -37,14 +36,10 @@ def write_status(
 ) -> Iterator[Action]:
     """Write the status if it changed, and record Events for the transitions.
 
-    `steps` says, by uid, what happens next to each pod that had the finalizer. KEEP means that it
-    has not finished. SUCCEEDED and FAILED mean that this result must be recorded. RELEASE means
-    that the status accounts for the pod, and that its finalizer has just been removed.
-
-    `counts` has the results of all pods, including those that are not in the status yet.
+    `steps` has the step of each pod that had the finalizer, by uid. The finalizers of those with
+    RELEASE have just been removed.
 
     `new_interim` is the FailureTarget or SuccessCriteriaMet that the Job has just reached, if any.
-    Failed or Complete follows once all pods have ended and are counted.
     """
     now = now.replace(microsecond=0)
     active = [pod for pod in owned if pods.is_active(pod)]

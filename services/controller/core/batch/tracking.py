@@ -4,7 +4,7 @@ A finished pod keeps its finalizer until its outcome is in the Job's status. Fir
 is recorded there, then the finalizer is removed, then the uid is moved into the counter. So at any
 time a pod still exists, is recorded, or is counted.
 
-A pod `is_tracked` while it has the finalizer.
+A pod is *tracked* while it has the finalizer, and *released* when it loses it.
 
 Source: Kubernetes pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizers).
 """

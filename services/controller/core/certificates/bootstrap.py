@@ -70,7 +70,7 @@ def sign(observed: Signatures) -> Iterator[Action]:
     }
     stored_signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
     if desired != stored_signatures:
-        # In a merge patch, None removes the signatures that are no longer desired.
+        # Remove the signatures that are no longer desired.
         yield Patch(observed.info, {"data": {**dict.fromkeys(stored_signatures), **desired}})
     expirations = [
         expires_at

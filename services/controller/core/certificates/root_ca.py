@@ -43,7 +43,6 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         meta = {"name": NAME, "namespace": name, "annotations": {DESCRIPTION: DESCRIPTION_TEXT}}
         yield Create(ConfigMap, {"metadata": meta, "data": data})
     elif observed.root_ca.data != data:
-        # In a merge patch, None removes a key.
         extra_keys: dict[str, str | None] = {
             key: None for key in observed.root_ca.data if key != KEY
         }

@@ -54,7 +54,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             observed.secret, {"metadata": {"labels": {well_known.TOKEN_INVALID_SINCE: str(today)}}}
         )
     elif invalid_since < cutoff:
-        yield Delete(observed.secret, is_versioned=True)  # only if it has not changed meanwhile
+        yield Delete(observed.secret, is_versioned=True)
         return
     yield RecheckAt(observed.now + CHECK_AFTER)
 

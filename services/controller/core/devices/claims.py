@@ -57,7 +57,6 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     is_allocated = status.allocation is not None
     should_deallocate = is_releasable and is_allocated and (has_stale or is_deleted)
     if has_stale or should_deallocate:
-        # `tree_of` converts a typed object to JSON. In a merge patch, None removes a field.
         change: Json = {"reservedFor": [*map(tree_of, remaining)] or None}
         if should_deallocate:
             change["allocation"] = None

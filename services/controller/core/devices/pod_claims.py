@@ -1,6 +1,6 @@
 """Creates a pod's ResourceClaims from their templates, and reserves those that it uses.
 
-An `entry` is an item of the pod's `spec.resourceClaims`. `tree_of` turns a typed object into JSON.
+An `entry` is an item of the pod's `spec.resourceClaims`.
 
 Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncPod). Differs: a terminated pod
 gets no new ResourceClaims.
@@ -119,7 +119,7 @@ def _create(
         "ownerReferences": [{**owner_ref, "controller": True}],
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
-    # Only a failure records an Event. The API server's error then replaces `{error}`.
+    # Only a failure records an Event.
     failed = f"{prefix}: create ResourceClaim : {{error}}"
     events = WriteEvents(
         pod, reason="", message="", reason_failed=FAILED_REASON, message_failed=failed

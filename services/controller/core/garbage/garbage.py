@@ -4,8 +4,7 @@
 - Foreground: an owner with the finalizer `foregroundDeletion` waits for its blocking dependents.
 - Orphan: an owner with the finalizer `orphan` is deleted after its dependents are orphaned.
 
-The *item* is the object that is being reconciled. Each `Patch`, and a `Delete` with `is_versioned`,
-fails if the object's resourceVersion has changed since it was observed.
+The *item* is the object that is being reconciled.
 
 Source: Kubernetes pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem).
 """
@@ -136,7 +135,6 @@ def _unblock(item: Object) -> Patch:
 
 def _with_owners(item: Object, refs: list[OwnerReference]) -> Patch:
     trees = [tree_of(ref) for ref in refs]
-    # None removes the field in a merge patch.
     return Patch(item, {"metadata": {"ownerReferences": trees or None}})
 
 

@@ -1,7 +1,4 @@
-"""The garbage collector's graph of owner references, and the objects that a change affects.
-
-An object "is waiting" during its foreground deletion: it stays until its dependents are gone.
-"""
+"""The garbage collector's graph of owner references, and the objects that a change affects."""
 
 from collections.abc import Iterator
 

@@ -1,8 +1,7 @@
 """Tells the garbage collector the state of the owner that an ownerReference names.
 
-An owner is SOLID if it exists, WAITING if it is being deleted and waits for its dependents, or
-ABSENT. The graph of cached objects usually tells. If not, the caller reads the owner from the API
-server, and passes the result to `record`.
+The graph of cached objects usually tells. If not, the caller reads the owner from the API server,
+and passes the result to `record`.
 
 An owner is absent unless kind, name, UID and namespace all fit. A reference may have a live owner's
 UID and still be wrong, as in an object that was copied to another namespace. So what is learned

@@ -1,7 +1,5 @@
 """The Endpoints reconciler: the legacy, single-object form of EndpointSlices.
 
-`reconcile` does no I/O: it yields the actions `Create`, `Patch` and `Delete` for its caller to run.
-
 Source: Kubernetes pkg/controller/endpoint/endpoints_controller.go.
 """
 
@@ -80,12 +78,11 @@ def _write_endpoints(
     subsets, is_truncated = _truncate(_group_into_subsets(_desired_backends(service, candidates)))
     old = existing or Endpoints()
     patch: Json = {}
-    annotations: Json = {}  # a value of None removes the annotation
+    annotations: Json = {}
     # The stored subsets may have the same content in another order or grouping.
     has_same_subsets = subsets == old.subsets or subsets == _regrouped(old.subsets)
     if existing is None or not has_same_subsets:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
-        # The trigger time is the earliest readiness change that this write reflects, or None.
         transitions = membership.transition_times(service, candidates)
         trigger_time = membership.trigger_time(
             _readiness_by_uid(old.subsets), _readiness_by_uid(subsets), transitions

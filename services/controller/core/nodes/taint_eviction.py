@@ -74,7 +74,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
     if later := [when for when in deadline_by_uid.values() if when > observed.now]:
         yield RecheckAt(min(later))
-    # The writes of a Batch are independent, so one refused deletion does not prevent the others.
+    # In a Batch, one refused deletion does not prevent the others.
     if patches:
         yield Batch(tuple(patches))
     if deletes:

@@ -44,7 +44,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the node's TTL annotation. Kubernetes: `updateNodeIfNeeded`."""
     if not has_ttl(observed.node, observed.ttl_s):
         tree = {"metadata": {"annotations": {ANNOTATION: str(observed.ttl_s)}}}
-        yield Patch(observed.node, tree, is_versioned=False)  # no resourceVersion precondition
+        yield Patch(observed.node, tree, is_versioned=False)
 
 
 def has_ttl(node: Node, ttl_s: int) -> bool:

@@ -233,7 +233,7 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
     timestamps_by_pod = {
         name: timestamps.format(evicted_at) for name, evicted_at in status.disrupted_pods.items()
     }
-    cleared = dict.fromkeys(pdb.status.disrupted_pods)  # in a merge patch, null removes a key
+    cleared = dict.fromkeys(pdb.status.disrupted_pods)
     change: Json = {
         "observedGeneration": status.observed_generation,
         "disruptedPods": {**cleared, **timestamps_by_pod},

@@ -43,7 +43,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
                 amounts = (usage.get(name, "0") for usage in all_usages)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
     if hard != status.hard or not quantity.are_equal(used, status.used):
-        # In a merge patch, None removes the names that the quota no longer has.
+        # Remove the names that the quota no longer has.
         change = {
             "hard": {**dict.fromkeys(status.hard), **hard},
             "used": {**dict.fromkeys(status.used), **used},

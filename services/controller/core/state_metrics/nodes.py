@@ -1,8 +1,4 @@
-"""The kube_node_* metric families, as kube-state-metrics exposes them.
-
-Each family has a function that returns a Node's `Samples`: a mapping from label values, in the
-order of the family's `labels`, to the metric's value.
-"""
+"""The kube_node_* metric families, as kube-state-metrics exposes them."""
 
 from collections.abc import Mapping
 from typing import Final

@@ -1,6 +1,5 @@
 """The `kube_pod_*` metrics, as kube-state-metrics exports them.
 
-Each family has a function that returns one pod's `Samples`: a value for each tuple of label values.
 The families about containers cover `spec.containers`, not init containers.
 """
 

@@ -1,9 +1,4 @@
-"""The Prometheus metric families of namespaces, ResourceQuotas, HPAs and PDBs.
-
-A `Table` lists the families of one kind; its `name_label` is the label for the object's name.
-`Samples` maps label values to numbers, as in `{("cpu", "hard"): 4.0}`. `number` makes a family with
-one value for each object.
-"""
+"""The Prometheus metric families of namespaces, ResourceQuotas, HPAs and PDBs."""
 
 from typing import Final
 

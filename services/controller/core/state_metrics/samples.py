@@ -1,8 +1,4 @@
-"""Helpers for the metrics about objects' state, as kube-state-metrics exports them.
-
-A `Family` is one metric. `Samples` holds one object's series of it, and maps label values to a
-number. For example, a pod's phase is `{("Pending",): 0, ("Running",): 1, ...}`.
-"""
+"""Helpers for the metrics about objects' state, as kube-state-metrics exports them."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -1,8 +1,4 @@
-"""The metrics of PVs and PVCs, as kube-state-metrics names them.
-
-A `Table` has the metrics of one kind. A metric's `samples` function maps one object to its values,
-each under the tuple of its label values. A bound PV has `{("Bound",): 1, ("Failed",): 0, ...}`.
-"""
+"""The metrics of PVs and PVCs, as kube-state-metrics names them."""
 
 from typing import Final
 

@@ -1,9 +1,4 @@
-"""The kube-state-metrics series of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs.
-
-A `Family` is one metric. Its `samples` function returns an object's values, keyed by tuples of
-label values. `number` makes a family with one value per object, which is left out if it is None.
-`statuses` and `condition` return three samples, for true, false and unknown, of which one is 1.
-"""
+"""The kube-state-metrics series of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs."""
 
 from typing import Any, Final
 

@@ -2,9 +2,6 @@
 
 The PV is written first. Once its claimRef is set, any later reconcile completes the binding.
 
-The functions only yield the writes, which the caller performs. A `Patch` is a merge patch, in which
-None removes a field. With `is_versioned`, it fails if the object's resourceVersion has changed.
-
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind, unbindVolume).
 """
 

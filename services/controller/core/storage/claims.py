@@ -84,7 +84,7 @@ def _bind_requested_pv(observed: Observed) -> Iterator[Action]:
         yield from _set_phase_without_pv(pvc, "Pending")  # the PV may be created later
         return
     name = pv.metadata.name
-    if volumes.is_for(pv, pvc):  # the PV's claimRef already names this PVC
+    if volumes.is_for(pv, pvc):
         yield from bind(pv, pvc)
     elif pv.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
@@ -106,10 +106,8 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     """
     pvc = observed.claim
     is_delayed = volumes.waits_for_consumer(pvc, observed.storage_class)
-    # A copy is a PVC that the built-in provisioner fills from another PVC or from a snapshot.
     is_copy = volumes.is_local_copy(pvc, observed.storage_class)
-    # A pre-bound PV is one whose claimRef already names this PVC. Unlike the scheduler, this
-    # controller checks the access modes even of such a PV.
+    # Unlike the scheduler, this controller checks the access modes even of a pre-bound PV.
     candidates = (volume for volume in observed.candidates if volumes.has_access_modes(volume, pvc))
     # `only_reserved` accepts only a pre-bound PV.
     pv = volumes.best_match(pvc, candidates, only_reserved=is_delayed or is_copy)

@@ -35,9 +35,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = f"ephemeral volume {volume.name}"
         pvc = observed.claims.get(name)
         if pvc is None:
-            # `{error}` is a placeholder, which is filled in if the creation fails.
             failed = f"{text}: create PVC {name}: {{error}}"
-            # Only a failure gets an Event, so the reason and message for success are empty.
+            # Only a failure gets an Event.
             events = WriteEvents(
                 pod, reason="", message="", reason_failed="FailedBinding", message_failed=failed
             )

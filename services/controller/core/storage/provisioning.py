@@ -38,9 +38,8 @@ def provision(
 ) -> Iterator[Action]:
     """Create a PV, hand the PVC to an external provisioner, or record a failure Event.
 
-    `source` is the PV that holds the data to copy into the new volume. It is the source PVC if that
-    has no usable PV, and None if there is no source. `nodes` are the candidates: the source's node,
-    or else the node that the scheduler has selected, or else all usable nodes.
+    `source` is what to copy into the new volume; see `sources`. `nodes` are the candidates: the
+    source's node, or else the node that the scheduler has selected, or else all usable nodes.
 
     Kubernetes: `provisionClaim`, `provisionClaimOperationExternal`.
     """
@@ -127,10 +126,7 @@ def _nodes_for_class(nodes: Sequence[Node], storage_class: StorageClass) -> list
 
 
 def _create_pv(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str) -> Create:
-    """Return the action that creates a PV and records the outcome as an Event of the PVC.
-
-    `{name}` and `{error}` in the messages are filled in after the write.
-    """
+    """Return the action that creates a PV and records the outcome as an Event of the PVC."""
     failed = f"Error creating provisioned PV object for claim {_namespaced_name(claim)}: {{error}}"
     return Create(
         PersistentVolume,

@@ -1,7 +1,6 @@
 """Updates a PV's phase, and applies its reclaim policy once its PVC is deleted.
 
-A *recycler* is a pod that *scrubs* a volume: it deletes all its files. The functions yield the
-writes to make. A write with `is_versioned` fails if the object has changed since it was observed.
+A *recycler* is a pod that *scrubs* a volume: it deletes all its files.
 
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (syncVolume,
 reclaimVolume, recycleVolumeOperation) and pkg/volume/util/recyclerclient.

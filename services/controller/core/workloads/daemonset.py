@@ -4,10 +4,6 @@ Each reconcile stores the template as a ControllerRevision, claims the pods, upd
 syncs each node. When no node needs a change, it replaces old pods within the update strategy's
 limits.
 
-The functions yield the writes to make, and some also return a value through `yield from`. `Daemons`
-has the set's pods by node, and each node's `Fit`: ELIGIBLE if it should run a pod, EXCLUDED if it
-must not, or KEEP_EXISTING if it may only keep the pod that it has.
-
 Source: Kubernetes pkg/controller/daemon (daemon_controller.go, update.go).
 """
 
@@ -74,7 +70,6 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         text = "This daemon set is selecting all pods. A non-empty selector is required."
         yield RecordEvent(owner, "Warning", "SelectingAll", text)
         return
-    # `claim` yields adoptions and releases, and returns the objects that the DaemonSet then owns.
     revisions = yield from claim(owner, selector, observed.revisions)
     owned_pods = yield from claim(owner, selector, observed.pods)
     current_revisions: list[ControllerRevision] = []
@@ -172,7 +167,6 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
     oldest_pods = [
         node_pods[0] for name, node_pods in daemons.pods_by_node.items() if name in eligible_nodes
     ]
-    # One entry for each ready pod: `available_at` returns None for a pod that is not ready.
     available_times = [
         when
         for pod in oldest_pods

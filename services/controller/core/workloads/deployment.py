@@ -4,8 +4,7 @@ Each reconcile claims the ReplicaSets, finds or creates the one for the current 
 replicas from old to new within the strategy's limits, deletes old revisions and updates the status.
 Each ReplicaSet is written at most once per reconcile; the next reconcile continues from there.
 
-The functions here do no I/O: they yield the writes as `Action`s, and some also return a value to
-their `yield from`. A ReplicaSet is "active" if its spec.replicas is above zero.
+A ReplicaSet is "active" if its spec.replicas is above zero.
 
 Source: Kubernetes pkg/controller/deployment (sync.go, rolling.go, recreate.go).
 """
@@ -143,7 +142,7 @@ def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Itera
         is_empty = rs.status.replicas == 0 and rollout.replicas(rs) == 0
         is_status_current = rs.metadata.generation <= rs.status.observed_generation
         if is_empty and is_status_current:
-            yield Delete(rs, is_versioned=True)  # only if its resourceVersion is unchanged
+            yield Delete(rs, is_versioned=True)
 
 
 def _create_new_set(
@@ -178,7 +177,6 @@ def _create_new_set(
     )
     tree = tree_of(new_set)
     tree["metadata"]["ownerReferences"] = [controller_reference(deployment)]
-    # `{name}` and `{error}` are filled in after the write. An empty reason records no Event.
     events = _scaling_events(deployment, "up", "{name}", old_size=0, new_size=size)
     events = replace(
         events,
@@ -240,7 +238,7 @@ def _apply_replicas_change(deployment: Deployment, sets: Sets) -> Iterator[Actio
         latest = _active_or_latest(sets, active)
         if latest is not None:
             yield from _set_size(deployment, latest, desired)
-    elif rollout.is_saturated(deployment, sets.new):  # the new one has all replicas available
+    elif rollout.is_saturated(deployment, sets.new):
         yield from _scale_to_zero(deployment, sets.old)
     elif rollout.is_rolling(deployment):
         sizes = rollout.proportional_sizes(deployment, sets.all)

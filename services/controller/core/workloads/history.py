@@ -83,7 +83,6 @@ def create_revision(owner: StatefulSet | DaemonSet, number: int) -> Create:
         "name": name_of(owner),
         "namespace": owner.metadata.namespace,
         "labels": labels,
-        # `STATE` is the annotation in which automatic rollback keeps the owner's state.
         "annotations": {
             key: value for key, value in owner.metadata.annotations.items() if key != STATE
         },

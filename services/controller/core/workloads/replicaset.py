@@ -71,7 +71,6 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     Kubernetes: `syncReplicaSet`.
     """
     owner = observed.owner
-    # `claim` yields the actions that adopt and release pods, and returns the pods then owned.
     # A finished pod is neither adopted nor released, so it is deleted with its own ReplicaSet.
     active = yield from claim(owner, selector_of(owner), filter(pods.is_active, observed.pods))
     terminating_count = sum(

@@ -10,11 +10,8 @@ has completed. A revision's *digests* are hashes of the ConfigMaps and Secrets t
 For example, web-1 is good, and the user applies web-2, whose pods crash. The spec gets the template
 of web-1 back. If the pods of web-1 then fail too, the rollback has not helped, and web-2 returns.
 
-The `State` is stored in an annotation of the workload. Its fields `good` and `candidate` name
-revisions, and `started` and `completed` are the times of the candidate's rollout. `notice` tells
-the user why a failed revision still runs. `state.rejects(template)` tells whether a template is
-the one that was last rolled back. `last` records that rollback: `last.revision` is the failed
-release, and `last.recovered` is set once the good revision was fully available again.
+The state is stored in an annotation of the workload; `contracts/auto_rollback.py` describes its
+fields.
 
 The states are:
 
@@ -243,14 +240,12 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
         # If this release has failed before, remember whether the good revision recovered then.
         recovered=bool(earlier_rejections and previous and previous.recovered),
         digests=_digests(observed, state.candidate),
-        # The good revision's ConfigMaps and Secrets that have changed since its rollout.
         changed=tuple(
             title
             for title, digest in state.good_digests.items()
             if good_digests_now.get(title) != digest
         ),
     )
-    # `rejected` has the template's fingerprint once for each time that it has failed.
     rejected = (*earlier_rejections, auto_rollback.fingerprint(template))[-FAILURES_MAX:]
     state = replace(_without_candidate(state), notice=None, rollbacks=state.rollbacks + 1)
     return replace(state, rejected=rejected, last=rollback)
@@ -292,7 +287,7 @@ def _may_return_to_release(observed: Observed, state: State, *, has_good_failed:
     assert rollback is not None
     assert rollback.at is not None
     digests = _digests(observed, rollback.revision)
-    backoff = state.backoff  # zero after the release's first failure, and growing with each more
+    backoff = state.backoff
     has_never_recovered = has_good_failed and not rollback.recovered
     # The release reads a ConfigMap or Secret that had no digest when it failed.
     has_new_configuration = bool(digests.keys() - rollback.digests.keys())
@@ -328,8 +323,7 @@ def _first_own_failure(
 ) -> TimedFailure | None:
     """Return the first failure of a revision that the `alternative` would not share, if any.
 
-    Its time `at` may be in the future: the revision then fails at that time, unless something
-    changes.
+    Its time may be in the future.
     """
     owner = observed.owner
     revisions = observed.revisions

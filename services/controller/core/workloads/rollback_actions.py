@@ -1,13 +1,7 @@
 """Turns a step of the automatic rollback state machine (see `rollback.py`) into actions.
 
-It wraps the reconciler of the "owner": a Deployment, StatefulSet or DaemonSet. The state is kept in
-an annotation of the owner. `state.good` names the revision that is fit to roll back to, and
-`state.last` describes the last rollback. To "rewrite" is to store another revision's pod template
-in the owner's spec.
-
-A revision is the name of a ReplicaSet or ControllerRevision; `observed.current` is the revision of
-the template in the spec. A `Step` has the next state, and the time at which to check again.
-`state.notice` is a warning for the user.
+It wraps the workload's own reconciler. To "rewrite" is to store another revision's pod template in
+the owner's spec.
 
 The state is written first, so a revision is recorded as good before the status reports it as
 complete, and before the next rollout touches its pods.

@@ -4,8 +4,8 @@ A revision fails if its containers keep crashing, if they cannot start, or if it
 until the progress deadline. A cause counts only if the other revision would not suffer from it too:
 switching revisions does not help against a node that is down, or a Secret that both lack.
 
-`rollback.py` calls `first_failure` in both directions: for the user's new template (the "release"),
-and after a rollback for the revision that was restored.
+`rollback.py` calls `first_failure` in both directions: for the release, and after a rollback for
+the revision that was restored.
 """
 
 import re

@@ -1,11 +1,7 @@
 """Gives automatic rollback (`rollback.py`) one view of Deployments, StatefulSets and DaemonSets.
 
 A Deployment keeps its revisions in ReplicaSets, and the other two in ControllerRevisions. Both
-become a `Revision` here, which holds a pod template, its active pods, its change cause, and a
-function that describes the creation of one such pod for a dry run.
-
-Each controller's `Observed` holds the inputs of one reconcile. Its `owner` is the workload, and a
-Deployment's `sets` are ReplicaSets.
+become a `Revision` here.
 """
 
 from collections.abc import Iterable, Mapping

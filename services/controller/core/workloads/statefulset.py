@@ -4,12 +4,7 @@ Each reconcile claims the pods and ControllerRevisions, finds or creates the tem
 updates the status and deletes old revisions. Then it creates, deletes or updates pods as their
 order allows.
 
-A `Version` is a ControllerRevision's name with its pod template. As in the status, pods move from
-the *current* version to the *update* version.
-
-This module does no I/O: it yields actions, which the caller performs. To *claim* objects is to
-adopt the orphans that match the selector, and to release the owned objects that do not. `Claims`
-is unrelated to that, and holds PersistentVolumeClaims.
+As in the status, pods move from the *current* version to the *update* version.
 
 Source: Kubernetes pkg/controller/statefulset (stateful_set.go, stateful_set_control.go).
 """
@@ -70,8 +65,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     update_version = yield from _sync_update_revision(observed, revisions)
     if update_version is None:
         return  # the patch of collisionCount triggers another reconcile
-    # Automatic rollback, an addition to Kubernetes, returns to the previous template if a rollout
-    # fails. No pod may be recreated from the revision that the last rollback has rejected.
+    # No pod may be recreated from the revision that the last automatic rollback has rejected.
     rollback_state = auto_rollback.state_of(owner.metadata.annotations)
     rejected_revision = (
         rollback_state.last.revision if rollback_state.last and rollback_state.rejected else ""
@@ -94,8 +88,8 @@ def _merge_bookkeeping(
 ) -> Iterator[Action]:
     """Yield the status and history actions (`bookkeeping`), and then the steps for the pods.
 
-    A `Batch` holds writes that run concurrently. If the first step is one, the bookkeeping writes
-    join it, so that they and the pod writes cannot delay or fail each other.
+    If the first step is a `Batch`, the bookkeeping writes join it, so that they and the pod writes
+    cannot delay or fail each other.
     """
     yield from (action for action in bookkeeping if isinstance(action, RecheckAt))
     writes = tuple(action for action in bookkeeping if not isinstance(action, RecheckAt))
@@ -154,7 +148,6 @@ def _sync_update_revision(
     matching = history.find(revisions, template)
     if matching is not None:
         if matching is not history.in_order(revisions)[-1]:
-            # `is_versioned=False` patches without a resourceVersion precondition.
             yield Patch(matching, {"revision": history.next_number(revisions)}, is_versioned=False)
         return Version(matching.metadata.name, template)
     if (colliding := observed.colliding_revision) is not None:

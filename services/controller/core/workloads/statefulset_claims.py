@@ -1,7 +1,5 @@
 """A StatefulSet's PVCs: created before their pod, and owned as the retention policy says.
 
-Nothing here writes to the API server: the caller performs the returned actions.
-
 Source: Kubernetes pkg/controller/statefulset (createPersistentVolumeClaims, isClaimOwnerUpToDate).
 """
 

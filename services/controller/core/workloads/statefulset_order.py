@@ -4,9 +4,6 @@ OrderedReady takes one step at a time: pods are created from the lowest ordinal 
 predecessors are available, and deleted from the highest down. Parallel does not wait. With either
 policy, an ordinal gets a new pod only after the old one is removed.
 
-Nothing here calls the API: the functions yield actions, which the caller carries out. The writes in
-a `Batch` run concurrently. A `Version` is a pod template with the name of its ControllerRevision.
-
 Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
 
@@ -86,8 +83,7 @@ class Replicas:
 def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
     """Yield the actions that podManagementPolicy allows now; later reconciles do the rest.
 
-    `rollback` is the set's record of automatic rollbacks, an extension of Pybernetes that returns
-    to the last good revision when a rollout fails.
+    `rollback` is the set's state of automatic rollback.
 
     Kubernetes: `updateStatefulSet`.
     """
@@ -118,10 +114,6 @@ def _broken_ordinals(replicas: Replicas, rollback: State) -> Iterator[int]:
 
     An update normally waits for a pod to become ready, but a pod of a failed revision may never
     become ready. These pods are therefore replaced without waiting.
-
-    `rollback.good` names the revision to roll back to, and `rollback.rejected` lists the failures
-    of the user's template. `rollback.last` describes the latest rollback, which went from the
-    failed `revision` to the `restored` one. Its `since` is the start of the first failed rollout.
     """
     if (last := rollback.last) is None:
         return

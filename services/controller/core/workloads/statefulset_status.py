@@ -19,8 +19,6 @@ from .statefulset_order import Replicas
 def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
     """Yield a status patch if needed, and a requeue for when the next pod becomes available.
 
-    `replicas` holds the StatefulSet (`owner`), its pods, and its `current` and `update` revisions.
-
     Kubernetes: `updateStatefulSetStatus`.
     """
     owner = replicas.owner
@@ -31,11 +29,10 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
             current_revision=status.update_revision,
             current_replicas=status.updated_replicas,
         )
-    # After an automatic rollback (our extension), no pod will get the spec's template.
+    # After an automatic rollback, no pod will get the spec's template.
     if auto_rollback.is_rejected(status.conditions):
         status = msgspec.structs.replace(status, updated_replicas=0)
     if status != owner.status:
-        # `is_versioned=False` sends the patch without a resourceVersion precondition.
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
         )
@@ -51,8 +48,6 @@ def _compute_status(replicas: Replicas) -> StatefulSetStatus:
     """
     owner = replicas.owner
     all_pods = replicas.pods.values()
-    # `available_at` is when a ready pod passes minReadySeconds, and None for a pod that is not
-    # ready.
     available_times = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
     revision_names = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
     return msgspec.structs.replace(

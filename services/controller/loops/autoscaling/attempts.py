@@ -1,7 +1,7 @@
 """Performs the autoscalers' writes that the API server may refuse, such as an eviction.
 
-A reconciler yields actions, and a failed one normally aborts the reconcile. For TryPatch and
-TryEvict, the error is stored in the action's `outcome` instead, where the reconciler reads it.
+A failed action normally aborts the reconcile. For TryPatch and TryEvict, the error is stored in the
+action's `outcome` instead, where the reconciler reads it.
 """
 
 from pybernetes.api.core_v1 import Pod
@@ -26,11 +26,7 @@ class Attempts:
         self._client = client
 
     async def __call__(self, action: Action, record_write: RecordWrite) -> None:
-        """Perform one action; raises when the server cannot be reached.
-
-        `record_write` is told of a successful write, so that the controller can wait for its cache
-        to show it.
-        """
+        """Perform one action; raises when the server cannot be reached."""
         try:
             if isinstance(action, TryEvict):
                 await self._evict(action, record_write)

@@ -1,8 +1,4 @@
-"""Wires up the HPA controller, whose decisions are in `core/autoscaling/horizontal.py`.
-
-For each queued HPA, the `Controller` calls `observe` to gather the inputs, `reconcile` to turn them
-into actions, and `perform` to send each action to the API server.
-"""
+"""Wires up the HPA controller, whose decisions are in `core/autoscaling/horizontal.py`."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -68,7 +64,7 @@ class HpaObserver:
             raise
         except errors.ApiError as api_error:
             scale_error = api_error.message
-        release = self._settings.release  # the Kubernetes version, which decides feature gates
+        release = self._settings.release
         if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas, release):
             pods = self._record_selector_and_list_pods(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
@@ -86,7 +82,6 @@ class HpaObserver:
 
     def reconcile(self, observed: horizontal.Observed) -> Iterator[Action]:
         """Reconcile an HPA and store its new history. Kubernetes: `reconcileKey`."""
-        # The generator yields the actions, and its return value is the new history.
         self._histories[key_of(observed.hpa)] = yield from horizontal.reconcile(observed)
 
     def _record_selector_and_list_pods(self, key: Key, selector_text: str) -> Sequence[Pod]:
@@ -115,7 +110,6 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
         NAME,
         observe=observer.observe,
         reconcile=observer.reconcile,
-        # `Attempts` lets the reconcile go on after an optional write is refused.
         perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, hpas.list()),
         needs=needs,

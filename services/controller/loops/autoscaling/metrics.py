@@ -40,11 +40,7 @@ class MetricsClient:
         self._scales = scales
 
     async def read(self, hpa: HorizontalPodAutoscaler, pod_selector: str) -> list[Reading]:
-        """Return a reading for each of an HPA's metrics.
-
-        A `Reading` holds a sample for each pod, or the values of an object or external metric, or
-        an error message.
-        """
+        """Return a reading for each of an HPA's metrics."""
         namespace = hpa.metadata.namespace
         # CPU and memory are fetched once for all metrics.
         usage_or_error: list[PodMetrics] | str = ""

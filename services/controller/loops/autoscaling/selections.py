@@ -14,10 +14,7 @@ from ...caches import label_keys, match_labels_key
 class Selections:
     """The selectors of all HPAs, to detect pods that several of them select.
 
-    An HPA's `Key` is its namespace and name. Its selector is filed under one index key, which
-    `match_labels_key` builds from a label that the selector requires: `default/app=web`, or
-    `default/` if it requires none. `label_keys` yields all such keys for a pod, so few selectors
-    need to be tried.
+    A selector is filed under its `match_labels_key`, so few selectors need to be tried for a pod.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,4 @@
-"""Wires up the VPA controller, whose decisions are in `core/autoscaling/vertical.py`.
-
-For each queued VPA, the `Controller` calls `observe` to gather the inputs, `reconcile` to turn them
-into actions, and `perform` to send each action to the API server.
-"""
+"""Wires up the VPA controller, whose decisions are in `core/autoscaling/vertical.py`."""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -73,7 +69,6 @@ class VpaObserver:
         replicas = None
         error = ""
         try:
-            # `replicas` is None for a target without a scale subresource.
             selector, replicas = await self._scales.pods(namespace, target)
         except (errors.Unavailable, errors.Timeout):
             raise
@@ -133,7 +128,6 @@ def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop
         NAME,
         observe=observer.observe,
         reconcile=vertical.reconcile,
-        # `Attempts` lets the reconcile go on after a write such as an eviction is refused.
         perform=Attempts(Performer(NAME, context.client, events), context.client),
         keys=lambda: map(key_of, observer.vpas.list()),
         needs=needs,

@@ -29,7 +29,7 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
         now = clock.now()
         since = schedule_changed_at.get(owner.metadata.uid)
         owned = controlled(jobs, owner)
-        due_job_name = cronjob.due_name(owner, now, since)  # "" if no run is due
+        due_job_name = cronjob.due_name(owner, now, since)
         existing_job = jobs.get(owner.metadata.namespace, due_job_name)
         return cronjob.Observed(
             cronjob=owner,

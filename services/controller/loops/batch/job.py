@@ -1,7 +1,4 @@
-"""Wires up the Job controller, whose decisions are in `core/batch/job.py`.
-
-A pod is *tracked* while it has the Job tracking finalizer.
-"""
+"""Wires up the Job controller, whose decisions are in `core/batch/job.py`."""
 
 from collections.abc import Iterable
 
@@ -68,7 +65,6 @@ class JobController:
         if self._start_revision is None:
             self._start_revision = int(await self._context.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
-            # After several retries, ask for a watch bookmark, which advances the caches' revisions.
             await self._controller.request_bookmark_if_overdue(key)
             raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
@@ -105,7 +101,6 @@ class JobController:
         for pod in (old, new):
             if pod is None:
                 continue
-            # For a pod without a controller, `owners_of` yields the Jobs that might adopt it.
             for owner in owners_of(self._jobs, pod):
                 if not _is_finished(owner):
                     is_serial = owner.spec.parallelism == 1

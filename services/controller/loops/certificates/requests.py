@@ -1,10 +1,4 @@
-"""The CertificateSigningRequest (CSR) controllers, and the PodCertificateRequest cleaner.
-
-Each function builds one controller. For each queued key, `observe` gathers the facts, or returns
-None if there is nothing to do. `reconcile` turns those facts into the writes to make. `keys` lists
-all of the controller's keys, and `needs` names the caches that it reads. CSRs are cluster-scoped,
-so their namespace in a cache is "".
-"""
+"""The CertificateSigningRequest (CSR) controllers, and the PodCertificateRequest cleaner."""
 
 from datetime import datetime, timedelta
 
@@ -33,7 +27,6 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
         # The CA shows whether the cluster has issued a node's serving certificate before.
         ca_file = config.cluster_signing_cert
         ca_pem = b"" if ca_file is None else ca_file.read_bytes()
-        # Each permission is a subresource of CSRs, such as `selfnodeclient`; any one is enough.
         sufficient = approval.sufficient_permissions(csr, ca_pem)
         if not sufficient:
             return None

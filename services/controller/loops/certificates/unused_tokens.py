@@ -1,9 +1,4 @@
-"""The legacy ServiceAccount token cleaner controller.
-
-Event handlers queue the namespace and name of a token Secret. For each queued key, the controller
-calls `observe` to gather facts from the informer caches. It passes them to
-`unused_tokens.reconcile`, which decides what to do with the Secret.
-"""
+"""The legacy ServiceAccount token cleaner controller."""
 
 import msgspec
 

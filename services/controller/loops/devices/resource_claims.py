@@ -1,8 +1,7 @@
 """The ResourceClaim controller: creates claims for pods, and releases them.
 
-One work queue holds the keys of both pods and claims. For each key, the `Observer`, which has the
-informers, gathers the inputs. The module `pod_claims` then decides the actions for a pod, and the
-module `claims` those for a claim.
+One work queue holds the keys of both pods and claims. The decisions are in
+`core/devices/pod_claims.py` for a pod, and in `core/devices/claims.py` for a claim.
 """
 
 from collections.abc import Iterator

@@ -38,7 +38,6 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
         try:
             if not _is_available(api_service):
                 raise errors.Unavailable(group_version)  # caught below
-            # `ask` sends a GET to the aggregated API server, and returns its JSON.
             resource_list = await client.ask(f"/apis/{group_version}")
             for entry in resource_list.get("resources") or ():
                 verbs = entry.get("verbs") or ()

@@ -1,7 +1,7 @@
 """The namespace controller, which empties terminating namespaces.
 
-This module finds out what a namespace still contains. From that, the pure function
-`namespace.reconcile` decides what to delete.
+This module finds out what a namespace still contains. The decisions are in
+`core/namespaces/namespace.py`.
 """
 
 from collections.abc import Sequence

@@ -1,11 +1,4 @@
-"""The EndpointSlice and Endpoints controllers.
-
-Each function here connects informers to a work queue, and gathers (`observe`) what the pure
-`reconcile` in `core.networking` needs for one Service. A `Key` is a namespace and a name.
-
-`context.controller` builds the loop. Its `keys` are enqueued at the start, `needs` are the caches
-that it waits for, and the pause between two reconciles of one Service is proportional to `size`.
-"""
+"""The EndpointSlice and Endpoints controllers."""
 
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,6 @@
 """Wires up the controller that gives Services of type LoadBalancer an address from a range.
 
-The decisions are in `core/networking/load_balancer.py`. The controller reserves an address by
-creating an IPAddress object, which is named after the address.
+The decisions are in `core/networking/load_balancer.py`.
 
 A Service is "managed" if it has type LoadBalancer and no `loadBalancerClass`. A managed Service is
 "pending" while it has no address.

@@ -1,11 +1,10 @@
 """The node lifecycle controller: finds nodes that have stopped sending heartbeats.
 
-This module gathers the facts. From them, `node_lifecycle.reconcile` decides what to write. A
-heartbeat is a renewed Lease or a status report, timed by when it arrives here. An *outage* is a
-time when no node is ready.
+The decisions are in `core/nodes/node_lifecycle.py`. A heartbeat is a renewed Lease or a status
+report, timed by when it arrives here. An *outage* is a time when no node is ready.
 
-A node is not blamed for heartbeats that this process could not receive. `Reachability` probes the
-API server, and a node's silence counts at most from when the server last became reachable.
+A node is not blamed for heartbeats that this process could not receive: its silence counts at most
+from when the API server last became reachable (see `reachability`).
 """
 
 from dataclasses import replace

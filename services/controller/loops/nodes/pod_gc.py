@@ -1,7 +1,5 @@
 """Wires up the pod garbage collector (PodGC), whose decisions are in `core/nodes/pod_gc.py`.
 
-For each queue key, `observe` gathers the input of `pod_gc.reconcile`, or None if the pod is gone.
-
 The pods of a node are deleted once it has been missing for QUARANTINE. The cache may be stale, so
 the API server is asked before that happens. A missing node is forgotten when it returns, or when
 its last pod is gone.

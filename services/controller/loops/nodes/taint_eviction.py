@@ -1,9 +1,4 @@
-"""The taint eviction controller.
-
-For each queued node, `observe` gathers the facts, and `taint_eviction.reconcile` decides which pods
-to evict. `ProbingLoop` runs the controller together with a probe of the API server, from which
-`Reachability.since` knows when the server last became reachable.
-"""
+"""Wires up the taint eviction controller, whose decisions are in `core/nodes/taint_eviction.py`."""
 
 from datetime import datetime, timedelta
 

@@ -1,8 +1,7 @@
 """The disruption controller: PDBs, and stale DisruptionTarget conditions of pods.
 
-One work queue holds both PodDisruptionBudgets (PDBs) and pods. `observe` gathers the inputs for
-either, and the pure `disruption.reconcile` decides. A pod is enqueued if its DisruptionTarget
-condition can become stale, which is when `disruption.stale_at` returns a time.
+One work queue holds both PDBs and pods. A pod is enqueued if its DisruptionTarget condition can
+become stale.
 """
 
 from collections.abc import Iterable, Iterator
@@ -65,7 +64,7 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
             *(_object_key(pod) for pod in caches.pods.list() if disruption.stale_at(pod)),
         ),
         needs=(pdbs, caches.pods, caches.replicasets, caches.deployments),
-        size=lambda observed: (  # the pause before the key's next reconcile grows with it
+        size=lambda observed: (
             len(observed.pods) if isinstance(observed, disruption.Observed) else 0
         ),
     )

@@ -1,12 +1,7 @@
 """Wires up the ResourceQuota controller, whose decisions are in `core/policy/resourcequota.py`.
 
-The API server "charges" a quota when it admits an object: it raises `status.used`. The controller
-recounts from its informers, so it must wait until they have every object that was charged.
-
-`Charges` remembers the store revision of each quota's last charge, and `Usages` watches the counted
-resources. For each queued quota, the controller calls `_observe`, and passes the result to
-`resourcequota.reconcile`. If `_observe` raises Conflict, the quota is retried. After several
-retries, the controller asks for a watch bookmark, which advances the informers' revisions.
+The controller recounts from its informers, so it must wait until they have every object that was
+charged. Until they do, `_observe` raises Conflict, and the quota is retried.
 """
 
 from collections.abc import Iterator
@@ -45,7 +40,7 @@ class _QuotaLoop:
             reconcile=resourcequota.reconcile,
             keys=self._initial_keys,
             needs=(self._quotas,),
-            size=_count_objects,  # the more objects, the longer the pause before the next recount
+            size=_count_objects,
         )
         self._quotas.add_handler(self._quota_changed)
 

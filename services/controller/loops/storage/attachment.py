@@ -1,8 +1,7 @@
 """Connects the attach/detach controller to its informer caches.
 
-The work queue holds the keys of CSI PersistentVolumes: ("", name), since they have no namespace.
-A PV may be gone, if a VolumeAttachment still names it.
-For each key, `observe` gathers the related objects, and `attachment.reconcile` decides what to do.
+The work queue holds the keys of CSI PersistentVolumes. A PV may be gone, if a VolumeAttachment
+still names it.
 """
 
 from pybernetes.api.core_v1 import Node, PersistentVolume

@@ -2,12 +2,8 @@
 
 PVCs and PVs share one queue: a PV's key has no namespace, a PVC's always has one.
 
-This module decides which keys a change enqueues. For each key, the `Observer` collects the related
-objects, and `_reconcile` turns them into actions. The observer also defines the indexes used here:
-
-- PVCs by "volume" (their PV's name), by "pending" (the StorageClass of an unbound PVC), and by
-  "source" (`KIND/NAMESPACE/NAME` of an unbound PVC's data source).
-- PVs by "claim" (`NAMESPACE/NAME` of their PVC), and by "node" (the node of a local PV).
+This module decides which keys a change enqueues. `observing` gathers the inputs, and defines the
+indexes that are used here.
 """
 
 from collections.abc import Callable, Iterator

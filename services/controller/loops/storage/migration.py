@@ -57,14 +57,13 @@ class Migrator:
         )
         migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_resource_of(obj))))
         context.discovery.add_handler(self._on_discovery_change)
-        context.client.progress.add(self)  # as a `Part`: an object with `name` and `left`
+        context.client.progress.add(self)
 
     def left(self) -> Iterator[str]:
         """Describe the work that is left, for clients that wait until the cluster is idle."""
         for (group, plural), rewrite in self._rewrites.items():
             name = errors.qualified(group, plural)
             if error := rewrite.rewriter.state.error:
-                # `Blocked` is a str that marks work which clients may choose not to wait for.
                 yield Blocked(f"{name} ({error})")
             else:
                 yield name

@@ -1,8 +1,4 @@
-"""Gathers what the binder, the controller that binds PVCs to PVs, needs to reconcile either.
-
-The binder also provisions "local" volumes, which are directories on a node. One may start as a copy
-of its "source": another PVC, or a snapshot that is stored with a PV.
-"""
+"""Gathers what the PV binder needs to reconcile a PVC or a PV."""
 
 from collections.abc import Iterator
 

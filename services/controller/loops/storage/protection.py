@@ -1,8 +1,6 @@
 """The PVC, PV and VolumeAttributesClass protection controllers.
 
-Each keeps a finalizer on its objects, so that none disappears while it is in use. Their `observe`
-functions find out whether an object is in use, and the shared `protection.reconcile` then adds or
-removes the finalizer.
+Each keeps a finalizer on its objects, so that none disappears while it is in use.
 """
 
 from typing import Any

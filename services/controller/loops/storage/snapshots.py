@@ -1,11 +1,7 @@
 """Wires up the snapshot controller for local PVs; its decisions are in `core/storage/snapshots/`.
 
-A VolumeSnapshot is bound to a VolumeSnapshotContent ("content"), whose handle names the PV that
-stores the data. An annotation of that PV lists the snapshots that PVCs can restore from it. All
-three kinds share one queue, and a change of one enqueues the others through `_related_keys`.
-
-For each queued key, `_observe` collects the objects that matter, and `_reconcile` turns them into
-actions. A namespace of "" marks a cluster-scoped object.
+VolumeSnapshots, their contents and their PVs share one queue, and a change of one enqueues the
+others through `_related_keys`.
 """
 
 from collections.abc import Iterator

@@ -27,7 +27,6 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     # `owners_of` uses this index to find the DaemonSets that might adopt an orphan.
     daemonset_cache.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.revisions
-    # This wraps the reconciler, to roll a failed rollout back automatically.
     rollbacks = Rollbacks(context, daemonset_cache, daemonset.reconcile)
     failures: dict[Key, Failures] = {}  # each DaemonSet's back-off for replacing failed pods
 
@@ -36,7 +35,6 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
         if owner is None:
             failures.pop(key, None)
             return None
-        # The candidates are the objects that the owner controls, and orphans that it might adopt.
         candidate_pods = candidates(caches.pods, owner, owner.spec.selector)
         failed = [pod for pod in candidate_pods if pod.status.phase == "Failed"]
         now = clock.now()
@@ -55,8 +53,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     controller = rollbacks.controller(
         "daemonset",
         observe=observe,
-        needs=(revisions,),  # must have synced before the first reconcile
-        # The pause after a reconcile is proportional to this size.
+        needs=(revisions,),
         size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
     _add_handlers(caches, daemonset_cache, revisions, controller.queue)

@@ -29,7 +29,6 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
             return None
         if rollbacks.is_enabled(owner):
             with_rollback.add(key)
-        # These are the ReplicaSets that it controls, and the orphans that it might adopt.
         replica_sets = candidates(caches.replicasets, owner, owner.spec.selector)
         owned_pods: tuple[Pod, ...] = ()
         # Only automatic rollback and the Recreate strategy look at pods.
@@ -39,7 +38,7 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
         # A ReplicaSet may already have the name that a new one for this template would get.
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
         now = context.clock.now()
-        error = controller.rejection_message(key)  # why the last write was rejected, or ""
+        error = controller.rejection_message(key)
         return deployment.Observed(
             owner=owner,
             sets=replica_sets,

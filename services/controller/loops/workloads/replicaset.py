@@ -45,7 +45,6 @@ def _replica_controller(
         owner = owners.get(*key)
         if owner is None:
             return None
-        # The candidates are the pods that the owner controls, and the orphans that it may adopt.
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active_count = sum(pods.is_active(pod) for pod in candidate_pods)
         # Related pods are needed only to choose which surplus pods to delete.

@@ -1,11 +1,7 @@
 """Adds automatic rollback to the Deployment, StatefulSet and DaemonSet controllers.
 
-Automatic rollback is a feature of Pybernetes: if the rollout of a workload that has opted in by
-annotation fails, its previous pod template is restored.
-
-The state machine is in `core/workloads/rollback.py`, which is imported on first use. It is pure, so
-it raises `LookupNeeded` when it needs an object or a dry run. This module then makes the API call
-and runs it again.
+The state machine is in `core/workloads/rollback.py`, which is imported on first use. When it raises
+`LookupNeeded`, this module makes the API call and runs it again.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
@@ -41,8 +37,8 @@ class _Plan(NamedTuple):
 class Rollbacks:
     """Builds the controller of one workload kind, with rollback around its normal `reconcile`.
 
-    `owners` is the informer of the workloads, which are called owners because they own the pods. A
-    workload that has not opted in goes straight to `reconcile`.
+    `owners` is the informer of the workloads. A workload that has not opted in goes straight to
+    `reconcile`.
     """
 
     def __init__(
@@ -69,9 +65,6 @@ class Rollbacks:
         A controller first calls `observe` to gather a workload's inputs, and then a pure function
         to get actions. Only the first phase can call the API, so the rollback is decided there, and
         the second phase just returns the planned actions.
-
-        `needs` are the informers that `observe` reads. `size` counts the observed objects; the
-        pause between two reconciles of a workload is proportional to it.
         """
 
         async def make_plan(key: Key) -> _Plan | None:
@@ -109,7 +102,6 @@ class Rollbacks:
 
         if not self.is_enabled(owner):  # it has opted out, so its stored state is removed
             return iter([rollback_actions.turn_off(owner)])
-        # Convert the inputs to the form that the state machine uses for all three kinds.
         rollback_observed = rollback_kinds.translate(
             workload_observed,
             {**self._namespace_annotations(meta.namespace), **meta.annotations},

@@ -1,8 +1,4 @@
-"""Wires up the StatefulSet controller, whose decisions are in `core/workloads/statefulset.py`.
-
-`observe` collects from the caches what one reconcile needs. A set's *candidates* are the objects
-that it controls, and the orphans that it might adopt.
-"""
+"""Wires up the StatefulSet controller, whose decisions are in `core/workloads/statefulset.py`."""
 
 from collections.abc import Iterable, Iterator
 
@@ -32,7 +28,6 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
     revisions = caches.revisions
     release = config.release
     pvcs = caches.of(PersistentVolumeClaim)
-    # This wraps the reconcile function, to add rollbacks for the sets that opt in to them.
     rollbacks = Rollbacks(context, sets, statefulset.reconcile)
 
     async def observe(key: Key) -> statefulset.Observed | None:

@@ -33,7 +33,7 @@ class Drain:
     moving: list[PodInfo] = field(default_factory=list)
     """The pods that can be replaced while the node exists, in the order of eviction."""
     last: list[PodInfo] = field(default_factory=list)
-    """The pods whose replacements wait until the node has been removed."""
+    """The pods whose replacements fit only once the node is gone; they are evicted together."""
     receivers: set[str] = field(default_factory=set)
     """The names of the nodes that get these pods."""
 

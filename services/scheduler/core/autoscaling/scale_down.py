@@ -12,14 +12,6 @@ node is drained at most once, and the cluster reaches a fixed point.
 
 The taint and that annotation are stored on the Node. A restart loses only the timers, which merely
 delays a removal.
-
-A `Drain` is the prediction for one node. Its `moving` pods are evicted one by one. Its `last` pods
-are evicted together, because their replacements fit only once the node is gone. Its `receivers` are
-the nodes that get those pods. A node's `workload_pods` are those that would need another node: all
-but daemons and terminating pods.
-
-The `scale_up` plan describes the pending pods. Its `placed` pods fit on existing nodes. No new node
-would help its `refused` pods, and `stuck` has one of each group of similar ones.
 """
 
 import zlib
@@ -300,7 +292,7 @@ def _find_unneeded(
             early_competitor = competing_pod_for(name)
             simulation.undo(checkpoint)
         drain = predict(simulation, info, targets)
-        if isinstance(drain, PodInfo):  # `predict` returns the pod for which it found no room
+        if isinstance(drain, PodInfo):
             statuses[name] = f"pod {_namespaced_name(drain.pod)} fits on no other node"
         elif not is_draining and pdbs.violating(drain.last, terminating=Counter()):
             statuses[name] = (

@@ -7,9 +7,6 @@ room. Each pod takes the first of these that fits:
 1. a node that exists, or that an earlier pod has added;
 2. a node that is being drained for a scale-down, whose drain is then given up;
 3. a new node of a node group. The nodes of a group are numbered.
-
-Pods are "similar" if the scheduler's filters treat them alike, such as a workload's replicas. The
-`workload_pods` of a node are its pods that neither belong to a DaemonSet nor are terminating.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -2,9 +2,6 @@
 
 The cache is the scheduler's `Cluster`, and the scheduler's filter plugins decide where a pod fits.
 Pods are "similar" if the filters treat them alike, as they do the replicas of one workload.
-
-`PodInfo` and `NodeInfo` are the cache's records, with the API objects in `pod` and `node`.
-`NodeInfo.node` is None if the cache has seen only pods of that node, and not the Node itself.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
@@ -45,7 +42,7 @@ def is_daemon(pod: Pod) -> bool:
 
 
 def workload_pods(node: NodeInfo) -> list[PodInfo]:
-    """Return the pods that would need another node if this one were removed."""
+    """Return the pods that would need another node: all but daemons and terminating pods."""
     return [
         info
         for info in node.pods.values()
@@ -61,8 +58,8 @@ def similarity_key(pod: PodInfo) -> Hashable:
     """Return a key that is equal for pods that the filters treat alike."""
     return (
         owner_uid(pod.pod),
-        pod.alike,  # the namespace and labels, which affinity terms match
-        pod.size,  # the priority and the requests
+        pod.alike,
+        pod.size,
         pod.claims,
         pod.device_claims,
     )

@@ -1,8 +1,4 @@
-"""The InterPodAffinity plugin for large clusters: it handles all nodes at once, as arrays.
-
-Each array has one entry per row of the node `Table`. A tally counts the pods that match a term, by
-topology domain; `counts_by_node` gives each node the count of its domain.
-"""
+"""The InterPodAffinity plugin for large clusters: it handles all nodes at once, as arrays."""
 
 import numpy as np
 
@@ -25,10 +21,7 @@ class InterPodAffinityForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Mark in `filtered` the nodes that violate required pod affinity or anti-affinity.
-
-        The result is always True, which means that no node needs a further check by the plugin.
-        """
+        """Mark in `filtered` the nodes that violate required pod affinity or anti-affinity."""
         state = self._plugin.counts_for(pod)
         is_first = state.is_first
         for term, tally in state.affinity:
@@ -53,7 +46,7 @@ class InterPodAffinityForm:
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score the nodes in `rows` by the summed weights of the preferred terms that they meet.
 
-        The sums are scaled to the range 0 to SCORE_MAX. A plain 0 means that every node scores 0.
+        The sums are scaled to the range 0 to SCORE_MAX.
         """
         if not (terms := self._plugin.counts_for(pod).scoring_terms):
             return 0

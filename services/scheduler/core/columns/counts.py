@@ -1,10 +1,7 @@
 """Converts a `Tally`, the pod counts by topology domain, to arrays for vectorised plugins.
 
-`Codes` numbers the domains (such as zones) from 1, and the array is indexed by those codes.
-`Codes.lookup` returns -1 for a domain that no node is in.
-
-This module caches the array in `tally.array_copy`. While `tally.touched` is a set, the tally adds
-to it each domain whose count changes, so that only those counts have to be copied again.
+The array is indexed by the domains' codes. It is cached in the tally, and only the counts in
+`tally.touched` are copied again.
 """
 
 import numpy as np

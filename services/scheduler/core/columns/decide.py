@@ -1,16 +1,12 @@
 """Schedules one pod in a large cluster, with NumPy arrays that have one row per node.
 
-Most plugins have a "form": a version that handles all rows at once. The steps are:
+The steps are:
 
 1. Run the forms of the filters, and reject the nodes whose room is reserved for nominated pods.
 2. If some plugin must be called node by node, do that only until enough nodes have passed.
 3. Score the remaining rows, and pick one of the best.
 
 Apart from the sampling in step 2, the result equals that of `schedule`, which works node by node.
-
-`FilterResults` holds a "code" for each row: 0 while the node is feasible, otherwise the index of
-its rejection in the list `reasons`. That list only grows, so a later filter has higher codes.
-For example, with the codes [0, 2, 1, 0], rows 0 and 3 are feasible, and row 1 has `reasons[2]`.
 
 Source: kube-scheduler schedule_one.go.
 """
@@ -145,13 +141,10 @@ class Columns:
         for plugin in filters:
             form = self._form(plugin)
             last_code_before = len(filtered.reasons) - 1
-            # `form.reject` returns False if the plugin must still run per node. `concerns` tells
-            # whether the plugin could reject any node for this pod at all.
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                # A "rechecked" plugin may add reasons for nodes that its own form has rejected. Its
-                # form's codes count as later ones, so that `_fix_reason_order` revisits those
-                # nodes.
+                # The codes of a rechecked plugin's form count as later ones, so that
+                # `_fix_reason_order` revisits the nodes that the form has rejected.
                 is_rechecked = getattr(form, "is_rechecked_per_node", False)
                 last_code = last_code_before if is_rechecked else len(filtered.reasons) - 1
                 per_node_filters.append(_PerNodeFilter(plugin, last_earlier_code=last_code))
@@ -249,7 +242,7 @@ class Columns:
         for scores, (_, weight) in zip(
             self._scores(pod, profile, rows), profile.scores, strict=True
         ):
-            # A form may return one int as the score of all rows. Adding a 0 would waste time.
+            # Adding a 0 would waste time.
             is_zero_for_all = isinstance(scores, int) and scores == 0
             if not is_zero_for_all:
                 totals += weight * scores
@@ -276,7 +269,6 @@ class Columns:
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
             form = self._form(plugin)
-            # A form sets `scores_per_node` if it is too slow to rank all nodes.
             if form is not None and not getattr(form, "scores_per_node", False):
                 totals += weight * form.scores(pod, self.table, rows)
         return totals

@@ -19,17 +19,13 @@ class DynamicResourcesForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Record in `filtered` that the nodes without devices cannot run the pod.
-
-        Returns True if filtering is complete because the pod needs no devices. False means that the
-        caller must still run the plugin on each remaining node.
-        """
+        """Record in `filtered` that the nodes without devices cannot run the pod."""
         if not self._plugin.concerns(pod):
             return True
         # None means that no node can be ruled out without checking it.
         if (device_nodes := self._plugin.device_nodes(pod)) is not None:
             nodes, extended_resources = device_nodes
-            lacking = table.other_than(nodes)  # a mask of the nodes without devices
+            lacking = table.other_than(nodes)
             for name in extended_resources:  # a device plugin may provide these instead
                 lacking &= table.allocatable(name) == 0
             # All these nodes get the same result, so the plugin is asked about the first, if any.
@@ -42,8 +38,7 @@ class DynamicResourcesForm:
         """Score the nodes in `rows`, scaled so that the best gets SCORE_MAX.
 
         A claim may list alternatives in `firstAvailable`. While filtering, the plugin has ranked
-        each node by the alternatives that it satisfies. Without ranks, a single 0 stands for all
-        nodes.
+        each node by the alternatives that it satisfies.
         """
         if not (ranks_by_node := self._plugin.ranks(pod)):
             return 0

@@ -1,12 +1,9 @@
 """Counts pods per topology domain for PodTopologySpread in large clusters, with NumPy.
 
-A domain is a value of the constraint's topology key, such as one zone. It is eligible if one of its
-nodes passes the constraint's nodeAffinityPolicy and nodeTaintsPolicy. Arrays name domains by
-integer codes, in which 0 means that a node lacks the label.
+`plugins/pod_topology_spread.py` defines domains, and when they are eligible.
 
-A `Table` has the nodes as columns: arrays with one element per node. For four nodes in the zones
-a, a, b and none, `table.domains(key)` gives the column [1, 1, 2, 0]. If they have 3, 1, 2 and 5
-matching pods, the pods per domain are [0, 4, 2], indexed by code.
+For example, four nodes in the zones a, a, b and none have the domain codes [1, 1, 2, 0]. If they
+have 3, 1, 2 and 5 matching pods, the pods per domain are [0, 4, 2], indexed by code.
 """
 
 import numpy as np
@@ -43,7 +40,7 @@ class DomainCounter:
     """Applies a constraint's node inclusion policies to all nodes at once."""
 
     def __init__(self, taints: TaintToleration) -> None:
-        self._taints = GroupedForm(taints)  # runs the plugin once per distinct set of taints
+        self._taints = GroupedForm(taints)
 
     def count_pods(
         self,
@@ -61,7 +58,7 @@ class DomainCounter:
         and otherwise by domain.
         """
         domains, codes = table.domains(spec.topology_key)
-        is_counted: Flags = domains > 0  # one boolean per node
+        is_counted: Flags = domains > 0
         for key in required_labels - {spec.topology_key}:
             other_domains, _ = table.domains(key)
             is_counted = is_counted & (other_domains > 0)
@@ -69,7 +66,7 @@ class DomainCounter:
             is_counted = is_counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
             filtered = FilterResults(len(table))
-            self._taints.reject(pod, table, filtered)  # stores a rejection code for each node
+            self._taints.reject(pod, table, filtered)
             is_tolerated = filtered.codes == FEASIBLE
             is_counted = is_counted & is_tolerated
         is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
@@ -88,7 +85,7 @@ class DomainCounter:
         pods_by_node: Tally,
     ) -> tuple[_DomainCounts, int, tuple[int, ...]]:
         """Return the pods per domain, the number of eligible domains, and the two lowest counts."""
-        table.refresh()  # catches up with the changes of nodes and pods
+        table.refresh()
         pods, is_eligible = self.count_pods(
             pod, spec, required_labels, table, pods_by_node, is_by_node=True
         )

@@ -1,7 +1,6 @@
 """Finds a plugin's "form": its version for large clusters, which handles all nodes at once.
 
-A form works on NumPy arrays with one entry per row of the node `Table`, and gives the same results
-as its plugin.
+A form must give the same results as its plugin.
 """
 
 from collections.abc import Callable
@@ -77,6 +76,4 @@ def form_of(plugin: Any) -> ArrayForm | None:
     """Return the vectorised form of a plugin; None if it must be called node by node."""
     if make := _FORMS.get(type(plugin)):
         return make(plugin)
-    # A plugin with `pod_key` and `node_key` declares what its result depends on, such as
-    # tolerations and taints. `GroupedForm` calls it once for each group of nodes with equal keys.
     return GroupedForm(plugin) if hasattr(plugin, "pod_key") else None

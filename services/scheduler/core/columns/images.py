@@ -19,14 +19,13 @@ class ImageLocalityForm:
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score the nodes in `rows` by the size of the pod's images that they already have.
 
-        Each size is weighted by the image's share, the fraction of all nodes that have it. The
-        result is an array with a score per row, or the number 0 if no node has any of the images.
+        Each size is weighted by the image's share.
         """
         if not (share_by_image := image_shares(pod, self._images)):
             return 0
         weighted_sum = np.zeros(len(rows), np.int64)
         for name, share in share_by_image.items():
-            # The image's size on every node. The table caches this array under the given key.
+            # The image's size on every node.
             sizes = table.column(("image", name), partial(self._size, name))
             weighted_sum += (sizes[rows] * share).astype(np.int64)
         max_size = self._plugin.max_size_of(pod)

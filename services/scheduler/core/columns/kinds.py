@@ -5,7 +5,7 @@ nodes with the same taints are one group, or "kind". Its result is cached by the
 tolerations), and spread over an array with one entry per node.
 
 For example, if four nodes are in the groups [0, 1, 0, 0], and the groups' scores are [10, 30], the
-nodes' scores are [10, 30, 10, 10]. The `Table` has one row for each node.
+nodes' scores are [10, 30, 10, 10].
 """
 
 from collections import OrderedDict
@@ -52,12 +52,9 @@ class GroupedForm:
         self._score_results: OrderedDict[Hashable, _Results] = OrderedDict()
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Record in `filtered` which nodes the filter rejects, calling it once per group.
-
-        Always returns True, which tells the caller that it need not call the filter for each node.
-        """
+        """Record in `filtered` which nodes the filter rejects, calling it once per group."""
         pod_key = self._plugin.pod_key(pod)
-        if pod_key is not None:  # None means that the filter does not tell the nodes apart
+        if pod_key is not None:
             groups, results = self._groups_and_results(pod_key, table, self._filter_results)
 
             def reason_index(node: NodeInfo) -> int:
@@ -71,10 +68,7 @@ class GroupedForm:
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score the nodes in `rows`, calling the plugin once per group.
-
-        If all get the same score, return that number instead of an array.
-        """
+        """Score the nodes in `rows`, calling the plugin once per group."""
         groups, results = self._groups_and_results(
             self._plugin.pod_key(pod), table, self._score_results
         )

@@ -1,9 +1,4 @@
-"""The NodeName and NodeAffinity plugins for large clusters: they handle all nodes at once.
-
-Each array has one entry per row of the node `Table`. `table.domains(key)` gives every node's value
-of a label as an integer code, which is 0 if the node lacks the label, and the mapping from values
-to codes. `reject` returns True to say that the plugin need not also check node by node.
-"""
+"""The NodeName and NodeAffinity plugins for large clusters: they handle all nodes at once."""
 
 import numpy as np
 
@@ -57,7 +52,7 @@ class NodeAffinityForm:
             rules for rules in (self._added_affinity, affinity_of(pod.pod)) if rules is not None
         ]
         if not affinities:
-            return 0  # a single number is the score of every node
+            return 0
         total = np.zeros(len(rows), np.int64)
         for affinity in affinities:
             for preferred in affinity.preferred_during_scheduling_ignored_during_execution:
@@ -100,7 +95,6 @@ def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
     for requirement in term.match_expressions:
         mask &= _match_requirement(requirement, requirement.key, table)
     for requirement in term.match_fields:
-        # `NODE` is a pseudo label whose value is the node's name.
         key = NODE if requirement.key == "metadata.name" else _NO_FIELD
         mask &= _match_requirement(requirement, key, table)
     return mask

@@ -1,7 +1,6 @@
 """The resources reserved for nominated pods, as arrays with one entry per node.
 
-A nominated pod waits for its preemption victims to leave a node. It is "ahead" of pods of equal or
-lower priority, which must leave room for it.
+A nominated pod is "ahead" of pods of equal or lower priority, which must leave room for it.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,8 @@
 """Orders the nodes of a large cluster for preemption, those with the least important victims first.
 
-It works on NumPy arrays with one entry per node; a *row* is a node's index in the `Table` of such
-arrays. A node's *shortfall* is how much of each resource it lacks for the pod. Starting at the
-lowest priority, the requests of that priority's pods are counted as freed, and a node is yielded
-as soon as they cover its shortfall. The resource PODS counts the pods themselves.
+A node's *shortfall* is how much of each resource it lacks for the pod. Starting at the lowest
+priority, the requests of that priority's pods are counted as freed, and a node is yielded as soon
+as they cover its shortfall.
 """
 
 import random

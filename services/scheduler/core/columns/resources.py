@@ -1,11 +1,7 @@
 """NodeResourcesFit and NodeResourcesBalancedAllocation for large clusters, on NumPy arrays.
 
-Each array has one entry per row of the node `Table`. The arithmetic is that of the two plugins in
-`plugins/`, which are easier to read. The table caches scores by the pod's requests, so the next
-such pod recomputes only the nodes that have changed.
-
-A *form* is a plugin's version for all nodes at once; `decide.py` calls its `reject` and `scores`.
-`Ints`, `Floats` and `Flags` are arrays, and `rows` holds the row numbers of the nodes to score.
+The arithmetic is that of the two plugins in `plugins/`, which are easier to read. The table caches
+scores by the pod's requests, so the next such pod recomputes only the nodes that have changed.
 """
 
 from collections.abc import Callable, Sequence
@@ -46,11 +42,7 @@ class FitForm:
             self._score_by_percent = np.array(rates, np.int64)
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Record in `filtered` the nodes with insufficient resources.
-
-        Always returns True, which tells the caller that it need not also run the plugin node by
-        node.
-        """
+        """Record in `filtered` the nodes with insufficient resources."""
         self.reject_with_reserved(nothing_reserved, pod, table, filtered, self._plugin.filter)
         return True
 
@@ -97,8 +89,6 @@ class FitForm:
             scored.get(name) and table.is_backed_by_dra(name) for name in self._extended_resources
         ):
             return table.compute_per_node(score_node, rows)
-        # The first argument is the cache key. `score_node` is used if only a few nodes have
-        # changed.
         return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
     def _compute_scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
@@ -115,7 +105,6 @@ class FitForm:
             weight = np.where(allocatable > 0, resource.weight, 0)
             # Avoid a division by 0. Such nodes have the weight 0 anyway.
             allocatable = np.maximum(allocatable, 1)
-            # `counted` is what the node's pods request, with defaults for missing requests.
             used = np.minimum(table.counted(resource.name)[rows] + requested, allocatable)
             score = self._resource_score(used, allocatable)
             if self._score_by_percent is not None:
@@ -153,8 +142,8 @@ def _reject_by_mask(
     # and `codes`, each node's index in `masks`, is [0, 1, 2, 1].
     masks, first_rows, codes = np.unique(shortage_masks, return_index=True, return_inverse=True)
     reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
-    # `reject_each` takes each node's index in a list whose entry 0 means "not rejected". If no node
-    # has the mask 0, shift the indexes past that entry.
+    # Entry 0 of the reasons must mean "not rejected". If no node has the mask 0, shift the indexes
+    # past that entry.
     offset = 1 if masks[0] > 0 else 0
     filtered.reject_each(codes + offset, [None, *reasons])
 

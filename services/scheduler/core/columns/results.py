@@ -1,8 +1,6 @@
 """The filter results and scores of one pod in a large cluster, as arrays with a row per node.
 
 `Rejections` and `Totals` present them as mappings by node name, without building a dictionary.
-Their base class `ByNode` keeps the node names in `_names`, and gets the value for `names[index]`
-from `value_at(index)`. `Flags` and `Ints` are NumPy arrays of booleans and integers.
 """
 
 from collections import Counter
@@ -25,7 +23,8 @@ class FilterResults:
         self.codes: Ints = np.zeros(size, np.int64)
         """Rejection codes by row: 0 if feasible, else an index into `reasons`.
 
-        Later filters have larger codes.
+        Later filters have larger codes. For example, with the codes [0, 2, 1, 0], rows 0 and 3 are
+        feasible, and row 1 has `reasons[2]`.
         """
         self.reasons: list[Rejection | None] = [None]
 

@@ -1,11 +1,7 @@
 """The PodTopologySpread plugin for large clusters: it handles all nodes at once, as arrays.
 
-`table.domains(key)` gives each node's topology domain as an integer code, which is 0 if the node
-lacks the label. Pod counts are indexed by that code, so `pods[domains]` has a count for each node.
-The formulas are those of `plugins/pod_topology_spread.py`.
-
-`table` has one row per node. `Ints` and `Flags` are arrays of integers and of booleans. `NODE` is a
-special topology key under which each node is a domain of its own.
+Pod counts are indexed by domain code, so `pods[domains]` has a count for each node. The formulas
+are those of `plugins/pod_topology_spread.py`.
 """
 
 import math
@@ -63,7 +59,7 @@ class PodTopologySpreadForm:
         """
         constraints = self._plugin.constraints(pod, "ScheduleAnyway")
         if not constraints:
-            return 0  # a single number is the score of every node
+            return 0
         required_labels = set[str]()
         if not self._plugin.uses_system_defaults(pod):
             required_labels = {constraint.key for constraint in constraints}

@@ -1,7 +1,7 @@
 """The node table: the scheduler's cache as NumPy arrays, for the plugins of large clusters.
 
-Each node has a row number, and a column is an array with one value per row. Resource amounts are
-always kept. Any other column is computed when a plugin first asks for it, and then cached.
+Resource amounts are always kept. Any other column is computed when a plugin first asks for it, and
+then cached.
 
 `refresh` rereads the nodes that the cluster has marked as changed, and logs their rows. A cached
 column remembers its position in that log, so it recomputes only the rows logged since.
@@ -217,7 +217,7 @@ class Table:
         return column, codes
 
     def domains(self, topology_key: str) -> tuple[Ints, Codes]:
-        """Return each node's topology domain, as codes."""
+        """Return each node's topology domain as a code, which is 0 if the node lacks the label."""
         return self.coded_column(
             ("place", topology_key), lambda node: domain_of(node, topology_key)
         )
@@ -228,8 +228,6 @@ class Table:
         for name in self._changed_nodes:
             node = self._cluster.node(name)
             row = self._row_by_name.get(name)
-            # `node` is the scheduler's NodeInfo, and `node.node` its Node object, which may be
-            # missing.
             exists = node is not None and node.node is not None
             has_row = row is not None
             is_added_or_removed = exists != has_row

@@ -27,8 +27,7 @@ class UnschedulableCache:
     def clear_if_outdated(self, nominations: Nominations) -> None:
         """Clear the cache if nodes, pod counts, owners or nominations have changed.
 
-        Call it before `get`. A nomination reserves room on a node for a pod that has preempted
-        others.
+        Call it before `get`.
         """
         counts = self._cluster.counts
         owners = self._cluster.owners
@@ -63,5 +62,4 @@ def _cache_key(pod: PodInfo, profile: Profile) -> Hashable:
         sorted(pod.host_ports),
         required_by(spec),  # the features that a node must declare
     )
-    # `pod.alike` holds the properties that other pods' affinity terms match against.
     return id(profile), pod.alike, pod.priority, _encode((pod.requests, placement, others))

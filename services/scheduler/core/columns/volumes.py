@@ -1,9 +1,6 @@
 """The VolumeBinding plugin for large clusters, on arrays with one row per node.
 
 Only bound PVCs are checked for all nodes at once. Unbound ones need the plugin, node by node.
-
-The `Table` holds the nodes. `FilterResults.reject` takes a boolean mask of its rows, and the reason
-for rejecting them. A rejection `is_final` if preemption cannot resolve it.
 """
 
 import numpy as np

@@ -5,13 +5,7 @@ each request's alternatives. `_choose_devices` picks that request's devices one 
 pick if the rest cannot be satisfied. Of equivalent devices only one is tried: if it leads to no
 solution, neither do the others. A budget of backtracking steps bounds the search.
 
-A request is a list of alternatives, each a `ClassRequest`: one for `exactly`, several for
-`firstAvailable`. A `Candidate` is a device. Where a selector fails on a device, a `SelectorError`
-takes its place in the list, and is raised only if the search gets that far.
-
-`Usage` holds what other claims have already been allocated, and `Chosen` holds this search's picks.
-A request's `count` is None for allocationMode All. A request with adminAccess may also get devices
-that are in use.
+A `SelectorError` among the candidates is raised only if the search gets that far.
 
 Source: structured/internal/incubating/allocator_incubating.go.
 """

@@ -3,11 +3,7 @@
 The search calls `evaluate` to test a device, `add` to choose it, and `undo` to backtrack. A choice
 counts at once against three kinds of limits. A claim's *constraints* relate its devices to each
 other, as `matchAttribute` does. A device that allows multiple allocations has *capacities*, of
-which each allocation takes a *share*. A pool has *shared counters*, on which several devices draw,
-such as the partitions of one GPU.
-
-A `Candidate` is a device with its ID, which is (driver, pool, device name). `Usage` holds what is
-already allocated to other pods.
+which each allocation takes a *share*. A pool has *shared counters* (see `pools`).
 """
 
 from collections.abc import Mapping, Sequence

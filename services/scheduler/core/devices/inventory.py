@@ -172,14 +172,12 @@ class Devices:
         device_class = self.extended.classes_for({resource: 1}).get(resource)
         if device_class is None:
             return 0, 0
-        # The pair has the CEL selectors of the class and of a request. There is no request here.
-        selectors = (expressions(device_class.spec.selectors), ())
+        selectors = (expressions(device_class.spec.selectors), ())  # there is no request here
         usage = self._usage
         ids = []
         for _, slice_groups in self._pools.reachable_from(node):
             for slice_group in slice_groups:
                 selected = slice_group.selected(selectors, node)
-                # A result that is not a `Candidate` device is a selector's evaluation error.
                 ids += [match.id for match in selected if isinstance(match, Candidate)]
         used = sum(
             usage.is_exclusive(device) or usage.consumed(device) is not None for device in ids

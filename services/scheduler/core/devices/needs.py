@@ -47,7 +47,6 @@ class Needs:
             }
             resolved = resolve_claim(extended.claim, classes)
             assert isinstance(resolved, PendingClaim)
-            # The mappings say which request of the claim serves which container's resource.
             self._claims[lacking] = PendingClaim(
                 resolved.claim, resolved.requests, extended.mappings
             )

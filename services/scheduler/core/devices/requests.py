@@ -33,7 +33,7 @@ class ClassRequest:
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: Mapping[str, str] | None = None
     has_admin_access: bool = False
-    """Whether the request has adminAccess, which ignores other allocations."""
+    """Whether the request has adminAccess, with which it may also get devices that are in use."""
 
     def is_among(self, names: tuple[str, ...]) -> bool:
         """Whether `names` includes this request or its parent; empty `names` include all."""
@@ -46,9 +46,9 @@ class PendingClaim:
 
     claim: ResourceClaim
     requests: tuple[tuple[ClassRequest, ...], ...]
-    """Each request's alternatives, in order of preference."""
+    """Each request's alternatives, best first: one for `exactly`, several for `firstAvailable`."""
     mappings: tuple[ContainerExtendedResourceRequest, ...] = ()
-    """The container request mappings, for an extended resource claim that is not created yet."""
+    """Which request serves which container's resource, in an extended claim not yet created."""
 
     @property
     def constraints(self) -> tuple[DeviceConstraint, ...]:

@@ -1,8 +1,4 @@
-"""Builds a ResourceClaim's allocation result, and tells when its devices are ready.
-
-An `AllocatedDevice` pairs one `request` of the claim with the chosen device (`candidate`). Its
-`share` is the capacity that it consumes, or None if the device cannot be shared.
-"""
+"""Builds a ResourceClaim's allocation result, and tells when its devices are ready."""
 
 from collections.abc import Iterator, Sequence
 from uuid import UUID, uuid5
@@ -31,7 +27,7 @@ def build_allocation(
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
     configs = (*_class_configs(allocated), *_claim_configs(claim, allocated))
-    if not release.disables("1.37"):  # the emulated release is 1.37 or later
+    if not release.disables("1.37"):
         configs = tuple(_omit_requests_if_all(config, allocated) for config in configs)
     return AllocationResult(
         devices=DeviceAllocationResult(

@@ -1,7 +1,6 @@
 """A pool's ResourceSlices: the devices that match a request, and the nodes that can use them.
 
-`Selectors` is a pair: the CEL expressions of the DeviceClass, and those of the request. If one
-fails for a device, a `SelectorError` takes the place of that device in the results.
+If a selector fails for a device, a `SelectorError` takes the place of that device in the results.
 """
 
 from collections.abc import Iterator, Sequence

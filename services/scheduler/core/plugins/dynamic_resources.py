@@ -1,8 +1,6 @@
 """DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
-A pod's `Needs` has its `pending` claims, which are not allocated yet, and the `extended` resources
-that DRA can provide. Each request of a claim is a list of *alternatives*: its firstAvailable
-subrequests, or just itself. A node's *rank* is its score before normalisation.
+A node's *rank* is its score before normalisation.
 
 Source: kube-scheduler plugin of the same name.
 """
@@ -27,7 +25,6 @@ class DynamicResources:
     """
 
     name = "DynamicResources"
-    # The changes in the cluster after which a rejected pod is tried again.
     wakes_on = frozenset(
         {
             Change.DEVICES,
@@ -64,8 +61,6 @@ class DynamicResources:
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Try to allocate the pod's claims on a node, and note the score.
-
-        A rejection is *final*: evicting other pods cannot help.
 
         Kubernetes: `DynamicResources.Filter`.
         """

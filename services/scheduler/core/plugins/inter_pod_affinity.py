@@ -1,8 +1,7 @@
 """InterPodAffinity: pod affinity and anti-affinity, including the terms of existing pods.
 
-The matching pods are counted once for each term and topology domain. Such a `Tally` maps the values
-of the term's topology key to counts, as in `{"zone-a": 2}`, and omits domains without a match.
-Checking a node is then one lookup of its label for each term.
+The matching pods are counted once for each term and topology domain, in a `Tally`. Checking a node
+is then one lookup of its label for each term.
 
 Source: kube-scheduler plugin of the same name.
 """
@@ -99,11 +98,7 @@ class InterPodAffinity:
     def excesses(
         self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
     ) -> Iterator[Excess]:
-        """Yield the violated terms, for preemption.
-
-        An `Excess` has the rejection, the number of matches that must go, and a function that says
-        how many of them evicting a given pod removes.
-        """
+        """Yield the violated terms, for preemption."""
         state = self.counts_for(pod)
         labels = node.labels
         if state.affinity and not self._has_affinity_without(state, node, lower_priority_pods):

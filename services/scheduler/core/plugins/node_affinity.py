@@ -1,8 +1,5 @@
 """NodeAffinity: required and preferred node affinity, by node labels.
 
-A `Rejection` with `is_final` cannot be resolved by preempting pods. A rejected pod is retried after
-one of the cluster changes in `wakes_on`.
-
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
 Differs: only in a strict cluster does a preferred term with an invalid value fail the pod's
 scheduling attempt.

@@ -24,7 +24,7 @@ class NodeDeclaredFeatures:
         if all(feature in self.node_key(node) for feature in required_by(pod.pod.spec)):
             return None
         reason = "node(s) didn't match Pod's required features"
-        return Rejection(self.name, (reason,), is_final=True)  # preemption cannot help
+        return Rejection(self.name, (reason,), is_final=True)
 
     def concerns(self, pod: PodInfo) -> bool:
         """Whether a pod requires any feature."""

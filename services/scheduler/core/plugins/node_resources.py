@@ -2,8 +2,7 @@
 
 A KubeSchedulerConfiguration can select MostAllocated or RequestedToCapacityRatio instead.
 
-The filter uses real requests (`pod.requests`, `node.requested`). The score uses the `counted` ones,
-in which a container without a CPU or memory request counts with a small default.
+The filter uses real requests (`pod.requests`, `node.requested`). The score uses the `counted` ones.
 
 Source: kube-scheduler plugins/noderesources.
 """

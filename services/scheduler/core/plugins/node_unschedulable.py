@@ -22,19 +22,16 @@ class NodeUnschedulable:
 
     name = "NodeUnschedulable"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
-    """The cluster changes after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        # `node.node` is the Node object; it is None while only the node's pods have been observed.
         if node.node is None or not node.node.spec.unschedulable:
             return None
         if tolerates(pod.pod.spec.tolerations, TAINT):
             return None
-        # `is_final` means that preempting pods cannot help.
         return Rejection(self.name, ("node(s) were unschedulable",), is_final=True)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's tolerations. Large clusters cache results by this and `node_key`."""
+        """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
     def node_key(self, node: NodeInfo) -> Hashable:

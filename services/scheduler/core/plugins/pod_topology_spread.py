@@ -181,11 +181,7 @@ class PodTopologySpread:
     def excesses(
         self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
     ) -> Iterator[Excess]:
-        """Yield how many matching pods preemption must evict from the node's domains, for maxSkew.
-
-        The last argument of an `Excess` tells which pods count towards it. With `holds_nothing`
-        none does, so no eviction on this node can help.
-        """
+        """Yield how many matching pods must leave the node's domains to satisfy maxSkew."""
         if self.uses_system_defaults(pod):
             return
         for hard in self._hard_constraints(pod):
@@ -349,7 +345,6 @@ class PodTopologySpread:
         has_labels = (required_labels | {constraint.key}) <= node.labels.keys()
         if not has_labels:
             return False
-        # A plugin's `filter` returns a rejection, or None if the node passes.
         if constraint.spec.node_affinity_policy != "Ignore" and self._affinity.filter(pod, node):
             return False
         return constraint.spec.node_taints_policy != "Honor" or not self._taints.filter(pod, node)

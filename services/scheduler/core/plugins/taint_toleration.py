@@ -24,7 +24,7 @@ class TaintToleration:
             forbids = taint.effect in ("NoSchedule", "NoExecute")
             if forbids and not tolerates(pod.pod.spec.tolerations, taint):
                 reason = "node(s) had untolerated taint(s)"
-                return Rejection(self.name, (reason,), is_final=True)  # preemption cannot help
+                return Rejection(self.name, (reason,), is_final=True)
         return None
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:

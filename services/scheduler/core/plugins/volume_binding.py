@@ -47,8 +47,6 @@ class VolumeBinding:
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Reject a node on which the pod's PVCs cannot be bound or provisioned.
 
-        `Volumes.plan` returns either a plan for binding them, or a string that says why it cannot.
-
         Kubernetes: `VolumeBinding.Filter`.
         """
         if not pod.claims:

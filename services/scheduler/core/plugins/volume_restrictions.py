@@ -50,11 +50,7 @@ class VolumeRestrictions:
     def excesses(
         self, pod: PodInfo, node: NodeInfo, lower_priority_pods: Sequence[PodInfo]
     ) -> Iterator[Excess]:
-        """Yield, for preemption, how many users of the pod's disks and PVCs would have to leave.
-
-        An `Excess` holds the rejection, the number of conflicts, and a function that returns how
-        many of them go away if a given pod is evicted.
-        """
+        """Yield, for preemption, how many users of the pod's disks and PVCs would have to leave."""
         if disks := disks_of(pod):
             conflicts = partial(_conflicts, disks)
             if count := sum(map(conflicts, node.pods.values())):
@@ -64,10 +60,7 @@ class VolumeRestrictions:
             yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use.
-
-        Large clusters cache the results of `filter` by this and `node_key`.
-        """
+        """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use."""
         disks = tuple(disks_of(pod))
         is_claim_in_use = bool(pod.claims and self._count_exclusive_users(pod))
         return (disks, is_claim_in_use) if disks or is_claim_in_use else None

@@ -23,11 +23,7 @@ SEPARATOR = "__"
 
 
 class VolumeZone:
-    """Rejects nodes outside the zones and regions of the pod's volumes.
-
-    The scheduler caches the result of `filter` by `pod_key` and `node_key`. A rejection is *final*
-    if evicting other pods cannot help.
-    """
+    """Rejects nodes outside the zones and regions of the pod's volumes."""
 
     name = "VolumeZone"
     wakes_on = frozenset({Change.CLAIM, Change.VOLUME, Change.NODE_ADDED, Change.NODE_LABELS})

@@ -1,9 +1,5 @@
 """Arguments of the built-in plugins, with Kubernetes' defaults and rules.
 
-Each class is a section (`Part`) of the KubeSchedulerConfiguration file. Its `validate` yields the
-section's field errors; `path` is the section's position in the file, for the messages. `within`
-yields an error if a number is outside an inclusive range.
-
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1/types_pluginargs.go,
 pkg/scheduler/apis/config/validation/validation_pluginargs.go.
 """
@@ -290,7 +286,7 @@ class DynamicResourcesArgs(Arguments, frozen=True):
     @property
     def binding_timeout_s(self) -> float:
         """The timeout for device binding conditions."""
-        return durations.parse(self.binding_timeout) / 1e9  # `parse` returns nanoseconds
+        return durations.parse(self.binding_timeout) / 1e9
 
     def validate(self, path: str) -> FieldErrors:
         for key, text, min_ns, detail in (

@@ -3,9 +3,8 @@
 A field that affects scheduling is either honoured or rejected by name. Fields without effect are
 returned, so that the scheduler can log them.
 
-The file is first decoded into `_File`, `_Profile` and `_PluginConfig`, whose base class `Part`
-reads camelCase names and rejects unknown fields. These are then converted to `Settings` and
-`ProfileSettings`, which the scheduler uses.
+The file is first decoded into `_File`, `_Profile` and `_PluginConfig`. These are then converted to
+`Settings` and `ProfileSettings`, which the scheduler uses.
 
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1, pkg/scheduler/apis/config.
 """

@@ -52,7 +52,11 @@ class TlsConfig(Part, frozen=True):
 
 
 class Extender(Part, frozen=True, kw_only=True):
-    """One extender. An empty verb means that it does not support that call."""
+    """One extender.
+
+    A "verb", such as `filter_verb`, is the last segment of an operation's URL. It is empty if the
+    extender does not offer that operation.
+    """
 
     url_prefix: str
     filter_verb: str = ""

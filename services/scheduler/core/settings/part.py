@@ -48,6 +48,6 @@ def forbidden(path: str, detail: str) -> Cause:
 
 
 def within(path: str, value: int, minimum: int, maximum: int) -> FieldErrors:
-    """Yield a validation error if a number is outside a range."""
+    """Yield a validation error if a number is outside an inclusive range."""
     if not minimum <= value <= maximum:
         yield invalid(path, value, f"not in valid range [{minimum}, {maximum}]")

@@ -1,7 +1,5 @@
 """A profile's plugins at each extension point, with their order and weights.
 
-A `Part` is a section of the scheduler's configuration file, as a msgspec Struct.
-
 Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go (mergePluginSet),
 pkg/scheduler/framework/runtime/framework.go (expandMultiPointPlugins, getValidScoreWeights).
 """

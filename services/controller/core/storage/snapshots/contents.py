@@ -2,8 +2,6 @@
 
 The content's snapshot handle is the name of that PV. The PV has the annotation COPY_FROM until its
 node has copied the data, and the annotation SNAPSHOTS lists what can be restored from it.
-
-The functions here change nothing themselves. They yield `Action`s: the API writes to perform.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Typed views of snapshot.storage.k8s.io/v1, with only the fields that the controller reads.
 
-A "content" is a VolumeSnapshotContent. It shares the structs `Source`, `Spec` and `Status` with
-VolumeSnapshot, and each kind leaves the other's fields at their defaults.
+VolumeSnapshotContent shares the structs `Source`, `Spec` and `Status` with VolumeSnapshot, and each
+kind leaves the other's fields at their defaults.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,9 +1,8 @@
 """Binds a VolumeSnapshot of a local PV to its content, reports its status, and deletes it.
 
-The "content" is the VolumeSnapshotContent. A separate reconciler, for contents, gets the data
-copied into a new PV. It then adds the snapshot to a list in an annotation of that PV, which makes
-the snapshot "listed". PVCs can be restored only from a listed snapshot. So a snapshot is reported
-as ready only once it is listed, and is deleted only after that reconciler has unlisted it.
+The reconciler in `contents` gets the data copied into a new PV, and then lists the snapshot there.
+PVCs can be restored only from a listed snapshot. So a snapshot is reported as ready only once it is
+listed, and is deleted only after that reconciler has unlisted it.
 """
 
 from collections.abc import Iterator
@@ -122,7 +121,6 @@ def _create_content(observed: Observed) -> Iterator[Action]:
         yield objects.add_finalizer(snapshot, FINALIZER)
     else:
         assert source is not None
-        # `{name}` is replaced with the name of the created content when the Event is recorded.
         text = f'Copying PVC "{pvc_name}" for VolumeSnapshotContent {{name}}'
         events = WriteEvents(snapshot, "CreatingSnapshot", text)
         tree = _new_content(snapshot, snapshot_class, source.metadata.name)
