@@ -322,7 +322,7 @@ bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS
 	for it in proxy relay ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 .PHONY: bench-actions
-bench-actions: clients  ## time both GitHub actions from empty caches to a Ready pod, beside those of 0.4.0 (as root, 8 minutes)
+bench-actions: clients  ## time both GitHub actions from empty caches to a Ready pod (as root, 2 minutes)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_actions.py
 
 .PHONY: bench-machines

@@ -53,7 +53,7 @@ nav:
       - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
       - Components: [apiserver.md, nodes.md, node-autoscaling.md, runtimes.md]
       - Compatibility: [versions.md, limits.md, differences.md, conformance.md, dependencies.md, repository/CHANGELOG.md, repository/SECURITY.md]
-      - Measurements: [performance.md]
+      - Measurements: [performance.md, performance-methods.md]
   - For contributors:
       - How it works: [repository/ARCHITECTURE.md, adr/README.md]
       - Changing it: [repository/CONTRIBUTING.md, test-suite.md]

@@ -1,4 +1,4 @@
-"""Both GitHub actions, from empty caches to a Ready pod, beside those of a release.
+"""Both GitHub actions, from empty caches to a Ready pod.
 
 Needs root, git, ip, nft, node, kubectl, busybox and a package index. The installation runs on the
 host, which reaches the index. The other steps run on a machine of a lab.
@@ -26,8 +26,6 @@ from tests.support.machines.clusters import IMAGE, busybox_archive
 from tests.support.paths import ROOT
 from tests.support.requirements import remedy, unmet
 
-RELEASE = "0.4.0"
-RELEASE_COMMIT = "d19a662b"
 SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail", "-c")
 FIRST_POD = f"""
 kind load image-archive image.tar --name "$(kind get clusters)"
@@ -148,15 +146,9 @@ def main() -> None:
     changed = subprocess.check_output(("git", "-C", ROOT, "stash", "create"), text=True)
     current = changed.strip() or "HEAD"
     for name, action in (("kind-action", kind_action), ("rootless action", rootless_action)):
-        ours = []
-        theirs = []
-        for _ in range(rounds):
-            ours.append(measure(action, current))
-            theirs.append(measure(action, RELEASE_COMMIT))
+        measured = [measure(action, current) for _ in range(rounds)]
         for at, title in enumerate(TITLES):
-            own = [times[at] for times in ours]
-            other = [times[at] for times in theirs]
-            record(f"{name}: {title}", "s", own, other, peer=f"release {RELEASE}", transport="")
+            record(f"{name}: {title}", "s", [times[at] for times in measured], transport="")
 
 
 if __name__ == "__main__":

@@ -26,7 +26,11 @@ FILE = ROOT / "docs" / "results.json"
 Figure = dict[str, Any]
 """`ours`, `theirs` and `ratios` have a value for each round. It is empty until it is measured."""
 Tables = dict[str, dict[str, Any]]
-"""Each table has a `method`, and `figures` by title."""
+"""Each table has `figures` by title, and its method in docs/performance-methods.md.
+
+Optional `labels` replace the recorded names of rows and columns. Optional `omitted_columns` lists,
+by peer, the columns whose figures another table already shows.
+"""
 
 
 def load() -> Tables:

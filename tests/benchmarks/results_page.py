@@ -24,7 +24,7 @@ from tests.benchmarks.results import (
 from tests.support.paths import ROOT
 
 TABLE = re.compile(r"(<!-- results: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
-HEADLINE_PAGES = (ROOT / "README.md", ROOT / "docs/index.md")
+README = ROOT / "README.md"
 FIRST_POD = "one node: from nothing to a Ready pod"
 MEMORY = "one node: memory with 56 pods"
 HEADLINES = {
@@ -35,7 +35,7 @@ HEADLINES = {
     r"(?<=ready in )[\d.]+(?= s\b)": ("first start, 1 store and 1 node", "ours"),
     r"(?<=back in )[\d.]+(?= s\b)": ("restart of a killed apiserver, 1 store and 1 node", "ours"),
 }
-"""Where those pages quote a figure, and its title and side."""
+"""Where the README quotes a figure, and its title and side."""
 WIDTH_PX = 830
 ROW_PX = 20
 AXIS_START_PX = 370
@@ -143,10 +143,7 @@ def _grid(rows: list[dict[str, str]], labels: dict[str, str]) -> str:
 
 
 def markdown(table: dict[str, Any]) -> str:
-    """Return a benchmark's method, followed by one Markdown table for each peer.
-
-    The optional `labels` of `table` replace the recorded names of rows and columns.
-    """
+    """Return a benchmark's figures, in one Markdown table for each peer."""
     labels = {"figure": "measurement", "ours": "Pybernetes", **table.get("labels", {})}
     measured = {title: each for title, each in table["figures"].items() if each}
     transports = _transports(measured.values())
@@ -155,12 +152,15 @@ def markdown(table: dict[str, Any]) -> str:
         row = _row(title, figure)
         if len(transports) > 1:
             row["transport"] = figure.get("transport", "")
-        rows_by_peer.setdefault(figure.get("peer", ""), []).append(row)
+        peer = figure.get("peer", "")
+        for column in table.get("omitted_columns", {}).get(peer, ()):
+            del row[column]
+        rows_by_peer.setdefault(peer, []).append(row)
     body = "\n".join(_grid(rows, labels) for rows in rows_by_peer.values())
     commands = " and ".join({f"`{each['command']}`": 0 for each in measured.values()})
     with_transports = f" with transport {' or '.join(transports)}" if transports else ""
     source = f"Measured{_on_processors(measured.values())}{with_transports} by {commands}."
-    return f"\n{table['method']}\n\n{body}\n{source}\n\n"
+    return f"\n{body}\n{source}\n\n"
 
 
 def with_headlines(text: str, tables: Tables) -> str:
@@ -174,8 +174,8 @@ def generated(tables: Tables) -> dict[Path, str]:
     """Return the text that each file should have."""
     page = ROOT / "docs/performance.md"
     text = TABLE.sub(lambda at: at[1] + markdown(tables[at[2]]) + at[3], page.read_text("utf-8"))
-    headlines = {each: with_headlines(each.read_text("utf-8"), tables) for each in HEADLINE_PAGES}
-    return {page: text, ROOT / "docs/ratios.svg": chart(tables), **headlines}
+    readme = with_headlines(README.read_text("utf-8"), tables)
+    return {page: text, ROOT / "docs/ratios.svg": chart(tables), README: readme}
 
 
 def main() -> None:

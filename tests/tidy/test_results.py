@@ -9,7 +9,7 @@ from tests.benchmarks import results, results_page
 
 def table(ratios, **more):
     figure = {"unit": "/s", "ours": ratios, "theirs": [1], "ratios": ratios, "peer": "etcd"}
-    return {"method": "How.", "figures": {"puts": {**figure, "command": "b.py", **more}, "new": {}}}
+    return {"figures": {"puts": {**figure, "command": "b.py", **more}, "new": {}}}
 
 
 @pytest.mark.parametrize(
@@ -56,9 +56,13 @@ def test_every_figure_is_published_once() -> None:
     assert [x for each in tables.values() for x in each["figures"]] == list(results.figures(tables))
 
 
-def test_headline_pages_quote_only_generated_figures() -> None:
-    for page in results_page.HEADLINE_PAGES:
-        prose = " ".join(re.sub(r"(?s)```.*?```", "", page.read_text("utf-8")).split())
-        rest = re.sub("|".join(results_page.HEADLINES), "", prose)
-        quoted = re.findall(r".{0,20}\d (?:m?s|[MG]iB|times)\b", rest)
-        assert quoted == [], f"{page.name}: use a wording of results_page.HEADLINES, or add one"
+def test_a_column_that_another_table_shows_is_omitted():
+    shown = table([2]) | {"omitted_columns": {"etcd": ["ours"]}}
+    assert "| measurement | etcd | ratio |\n" in results_page.markdown(shown)
+
+
+def test_the_readme_quotes_only_generated_figures() -> None:
+    prose = " ".join(re.sub(r"(?s)```.*?```", "", results_page.README.read_text("utf-8")).split())
+    rest = re.sub("|".join(results_page.HEADLINES), "", prose)
+    quoted = re.findall(r".{0,20}\d (?:m?s|[MG]iB|times)\b", rest)
+    assert quoted == [], "use a wording of results_page.HEADLINES, or add one"
