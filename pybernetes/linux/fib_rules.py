@@ -6,7 +6,8 @@ Source: linux/fib_rules.h.
 import errno
 from collections.abc import Mapping
 
-from .netlink import RTMSG, Netlink, RouteHeader, attributes_in
+from .netlink import RTMSG, Netlink, RouteHeader
+from .netlink_messages import attributes_in
 
 # Message types
 RTM_NEWRULE = 32

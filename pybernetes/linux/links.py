@@ -5,7 +5,8 @@ import socket
 from typing import Final, NamedTuple
 
 from . import netlink
-from .netlink import IFINFOMSG, Netlink, attribute
+from .netlink import IFINFOMSG, Netlink
+from .netlink_messages import attribute, attributes_in, number_in
 
 IFLA_IFALIAS: Final = 20
 IFLA_INFO_SLAVE_DATA: Final = 5
@@ -26,10 +27,10 @@ def all_links(kernel: Netlink) -> list[Link]:
     """Return every link. Raises OSError."""
     links = []
     for message in kernel.dump(netlink.RTM_GETLINK, socket.AF_UNSPEC):
-        attributes = netlink.attributes_in(message[IFINFOMSG.size :])
+        attributes = attributes_in(message[IFINFOMSG.size :])
         link = Link(
             name=_decode(attributes[netlink.IFLA_IFNAME]),
-            bridge_index=netlink.number_in(attributes, netlink.IFLA_MASTER),
+            bridge_index=number_in(attributes, netlink.IFLA_MASTER),
             alias=_decode(attributes.get(IFLA_IFALIAS, b"")),
         )
         links.append(link)

@@ -10,8 +10,14 @@ import socket
 import struct
 from typing import Final, NamedTuple
 
-from . import netlink
-from .netlink import Netlink, attribute, attributes_in, number_attribute
+from .netlink import Netlink
+from .netlink_messages import (
+    NLM_F_CREATE,
+    NLM_F_REPLACE,
+    attribute,
+    attributes_in,
+    number_attribute,
+)
 
 # Message types
 RTM_NEWNEIGH = 28
@@ -55,7 +61,7 @@ def entries(links: Netlink, family: int, index: int) -> set[Entry]:
 
 def add(links: Netlink, family: int, index: int, entry: Entry) -> None:
     """Add or replace a permanent entry of a link."""
-    flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+    flags = NLM_F_CREATE | NLM_F_REPLACE
     links.change(RTM_NEWNEIGH, flags, _encode(family, index, entry))
 
 

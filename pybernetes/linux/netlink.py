@@ -1,15 +1,12 @@
 """A netlink client for IPv4 links, addresses and routes.
 
 Covers only the rtnetlink subset that the node agent and the proxy need; a full library would cost
-each process 80 ms and 10 MiB. All calls block, for microseconds.
-
-A message has a netlink header (NLMSGHDR), a fixed header for a link, an address or a route, and
-then attributes, each with its length, type and value. A link is a network interface.
+each process 80 ms and 10 MiB. All calls block, for microseconds. A link is a network interface.
 
 A route may have an `owner`: a number by which its creator finds it again after a crash. It is
 stored as the route's metric (RTA_PRIORITY).
 
-Source: linux/netlink.h, rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
+Source: linux/rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
 """
 
 import errno
@@ -17,13 +14,31 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final, NamedTuple, Self
 
+from .netlink_messages import (
+    CREATE_EXCLUSIVE,
+    NLM_F_ACK,
+    NLM_F_CREATE,
+    NLM_F_DUMP,
+    NLM_F_REPLACE,
+    NLM_F_REQUEST,
+    NLMSG_DONE,
+    NLMSG_ERROR,
+    NLMSGERR,
+    NLMSGHDR,
+    RESPONSE_BYTES_MAX,
+    attribute,
+    attributes_in,
+    messages_in,
+    number_attribute,
+    number_in,
+    text_attribute,
+)
+
 # Message types
-NLMSG_ERROR = 2
-NLMSG_DONE = 3
 RTM_NEWLINK = 16
 RTM_DELLINK = 17
 RTM_GETLINK = 18
@@ -33,15 +48,6 @@ RTM_GETADDR = 22
 RTM_NEWROUTE = 24
 RTM_DELROUTE = 25
 RTM_GETROUTE = 26
-
-# Request flags
-NLM_F_REQUEST = 1
-NLM_F_ACK = 4
-NLM_F_DUMP = 0x300
-NLM_F_REPLACE = 0x100
-NLM_F_EXCL = 0x200
-NLM_F_CREATE = 0x400
-CREATE_EXCLUSIVE: Final = NLM_F_CREATE | NLM_F_EXCL
 
 # Attributes
 IFLA_ADDRESS = 1
@@ -91,21 +97,12 @@ PREFIX_BITS_MIN: Final = 8
 VPNs split the default route into such parts: 0.0.0.0/1 and 128.0.0.0/1.
 """
 
-NLMSGHDR: Final = struct.Struct("=IHHII")
-"""Length, type, flags, sequence number, port ID."""
-NLMSGERR: Final = struct.Struct("=i")
-"""A negative errno; 0 acknowledges success."""
 IFINFOMSG: Final = struct.Struct("=BxHiII")
 """Family, type, index, flags, which of the flags to change."""
 IFADDRMSG: Final = struct.Struct("=BBBBI")
 """Family, prefix, flags, scope, index."""
 RTMSG: Final = struct.Struct("=BBBBBBBBI")
 """The fields of a `RouteHeader`."""
-RTATTR: Final = struct.Struct("=HH")
-"""The length and type of an attribute."""
-ALIGNMENT: Final = 4
-RESPONSE_BYTES_MAX: Final = 1 << 16
-"""Receive buffer size; the kernel sends at most half of this at once."""
 
 
 class RouteHeader(NamedTuple):
@@ -410,50 +407,6 @@ class Netlink:
             # A plain query has a single reply, with no acknowledgement or NLMSG_DONE after it.
             if not flags & (NLM_F_ACK | NLM_F_DUMP):
                 return replies
-
-
-def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and payload of each message in a datagram."""
-    while data:
-        size, message_type, _, _, _ = NLMSGHDR.unpack_from(data)
-        yield message_type, data[NLMSGHDR.size : size]
-        data = data[_align_up(size) :]
-
-
-def attributes_in(data: bytes) -> Mapping[int, bytes]:
-    """Parse the attributes that follow a message's header."""
-    attributes = {}
-    while data:
-        size, type_id = RTATTR.unpack_from(data)
-        attributes[type_id] = data[RTATTR.size : size]
-        data = data[_align_up(size) :]
-    return attributes
-
-
-def number_in(attributes: Mapping[int, bytes], type_id: int) -> int:
-    """Return the number that an attribute holds; 0 if it is missing."""
-    return int.from_bytes(attributes.get(type_id, b""), sys.byteorder)
-
-
-def _align_up(size: int) -> int:
-    """Round a size up to a multiple of ALIGNMENT."""
-    return -(-size // ALIGNMENT) * ALIGNMENT
-
-
-def attribute(type_id: int, value: bytes) -> bytes:
-    """Return one attribute of a message, padded."""
-    size = RTATTR.size + len(value)
-    return RTATTR.pack(size, type_id) + value + bytes(_align_up(size) - size)
-
-
-def text_attribute(type_id: int, value: str) -> bytes:
-    """Return an attribute that holds a name."""
-    return attribute(type_id, value.encode() + b"\0")
-
-
-def number_attribute(type_id: int, value: int) -> bytes:
-    """Return an attribute that holds a 32-bit number."""
-    return attribute(type_id, struct.pack("=I", value))
 
 
 def _link_header(index: int = 0, *, is_up: bool = False) -> bytes:

@@ -19,7 +19,15 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from . import netlink
-from .netlink import RTMSG, Netlink, RouteHeader, attribute, number_attribute, number_in
+from .netlink import RTMSG, Netlink, RouteHeader
+from .netlink_messages import (
+    NLM_F_CREATE,
+    NLM_F_REPLACE,
+    attribute,
+    attributes_in,
+    number_attribute,
+    number_in,
+)
 
 TABLE_BIT: Final = 1 << 31
 """Keeps a table's number apart from the small ones that people choose."""
@@ -68,7 +76,7 @@ def add(claims: Collection[Claim]) -> None:
     """
     with Netlink() as kernel:
         for claim in claims:
-            flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+            flags = NLM_F_CREATE | NLM_F_REPLACE
             kernel.change(netlink.RTM_NEWROUTE, flags, _encode(kernel, claim))
         replaced = [old for old in _all(kernel) if any(new.replaces(old) for new in claims)]
     for claim in replaced:
@@ -86,7 +94,7 @@ def _all(kernel: Netlink) -> Iterator[Claim]:
         header = RouteHeader(*RTMSG.unpack_from(message))
         if header.protocol != netlink.RTPROT_OURS:
             continue
-        attributes = netlink.attributes_in(message[RTMSG.size :])
+        attributes = attributes_in(message[RTMSG.size :])
         table = number_in(attributes, netlink.RTA_TABLE)
         if table & TABLE_BIT and netlink.RTA_DST in attributes:
             network = IPv4Network((attributes[netlink.RTA_DST], header.prefix_bits))

@@ -20,7 +20,16 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.contracts import policy_table
-from pybernetes.linux import netlink
+from pybernetes.linux.netlink_messages import (
+    NLM_F_REQUEST,
+    NLMSG_ERROR,
+    NLMSGERR,
+    NLMSGHDR,
+    RESPONSE_BYTES_MAX,
+    attribute,
+    messages_in,
+    text_attribute,
+)
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
@@ -65,7 +74,7 @@ class PolicyGate:
         self._runtime = runtime
         self._client = client
         self._table_name = policy_table.name(IPv4Network(config.cluster_cidr))
-        self._table_query = netlink.text_attribute(NFTA_TABLE_NAME, self._table_name)
+        self._table_query = text_attribute(NFTA_TABLE_NAME, self._table_name)
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that says whether policies are enforced, or why not.
@@ -165,7 +174,7 @@ class PolicyGate:
     def _nftables_has(self, request_type: int, attributes: bytes) -> bool:
         """Query nftables for one object. Blocks for microseconds. Raises OSError."""
         body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes  # struct nfgenmsg
-        size = netlink.NLMSGHDR.size + len(body)
+        size = NLMSGHDR.size + len(body)
         if self._rootless_network is None:
             connection = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         else:
@@ -173,13 +182,13 @@ class PolicyGate:
                 socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=NETLINK_NETFILTER
             )
         with connection:
-            header = netlink.NLMSGHDR.pack(size, request_type, netlink.NLM_F_REQUEST, 0, 0)
+            header = NLMSGHDR.pack(size, request_type, NLM_F_REQUEST, 0, 0)
             connection.send(header + body)
-            response = connection.recv(netlink.RESPONSE_BYTES_MAX)
-            message_type, content = next(netlink.messages_in(response))
-        if message_type != netlink.NLMSG_ERROR:
+            response = connection.recv(RESPONSE_BYTES_MAX)
+            message_type, content = next(messages_in(response))
+        if message_type != NLMSG_ERROR:
             return True
-        code = -netlink.NLMSGERR.unpack_from(content)[0]
+        code = -NLMSGERR.unpack_from(content)[0]
         if code == errno.ENOENT:
             return False
         raise OSError(code, os.strerror(code))
@@ -187,14 +196,14 @@ class PolicyGate:
 
 def _pod_query(table_name: str, ip: str, uid: str) -> bytes:
     """Return the attributes that look a pod up in the proxy's set of pods."""
-    value = netlink.attribute(NFTA_DATA_VALUE, policy_table.pod_key(IPv4Address(ip).packed, uid))
+    value = attribute(NFTA_DATA_VALUE, policy_table.pod_key(IPv4Address(ip).packed, uid))
     key = _nested_attribute(NFTA_SET_ELEM_KEY, value)
     element = _nested_attribute(NFTA_LIST_ELEM, key)
     elements = _nested_attribute(NFTA_SET_ELEM_LIST_ELEMENTS, element)
-    table = netlink.text_attribute(NFTA_SET_ELEM_LIST_TABLE, table_name)
-    pod_set = netlink.text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS)
+    table = text_attribute(NFTA_SET_ELEM_LIST_TABLE, table_name)
+    pod_set = text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS)
     return table + pod_set + elements
 
 
 def _nested_attribute(kind: int, content: bytes) -> bytes:
-    return netlink.attribute(kind | NESTED, content)
+    return attribute(kind | NESTED, content)

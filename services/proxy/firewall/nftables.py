@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from pybernetes.linux.netlink import (
+from pybernetes.linux.netlink_messages import (
     NLM_F_ACK,
     NLM_F_DUMP,
     NLM_F_REQUEST,

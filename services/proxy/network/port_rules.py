@@ -29,11 +29,11 @@ from pybernetes.linux.fib_rules import (
     list_rules,
     rule_header,
 )
-from pybernetes.linux.netlink import (
-    RTA_TABLE,
-    RTMSG,
-    Netlink,
-    RouteHeader,
+from pybernetes.linux.netlink import RTA_TABLE, RTMSG, Netlink, RouteHeader
+from pybernetes.linux.netlink_messages import (
+    CREATE_EXCLUSIVE,
+    NLM_F_CREATE,
+    NLM_F_REPLACE,
     attribute,
     attributes_in,
     number_attribute,
@@ -95,10 +95,10 @@ class PortRules:
                 kernel.change(netlink.RTM_DELROUTE, 0, self._encode_route(kernel))
 
     def _install(self, kernel: Netlink, front: Front) -> None:
-        flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+        flags = NLM_F_CREATE | NLM_F_REPLACE
         kernel.change(netlink.RTM_NEWROUTE, flags, self._encode_route(kernel))
         with suppress(FileExistsError):
-            kernel.change(RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, self._encode_rule(front))
+            kernel.change(RTM_NEWRULE, CREATE_EXCLUSIVE, self._encode_rule(front))
 
     def _has_route(self, kernel: Netlink) -> bool:
         routes = (

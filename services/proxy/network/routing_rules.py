@@ -18,7 +18,14 @@ from typing import Final
 
 from pybernetes.linux import fib_rules, netlink
 from pybernetes.linux.fib_rules import FRA_DST, FRA_PRIORITY, FRA_PROTOCOL
-from pybernetes.linux.netlink import Netlink, attribute, number_attribute, number_in
+from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.netlink_messages import (
+    CREATE_EXCLUSIVE,
+    RESPONSE_BYTES_MAX,
+    attribute,
+    number_attribute,
+    number_in,
+)
 from pybernetes.logs import get_logger
 
 from . import port_rules
@@ -42,7 +49,7 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
 
         def notified() -> None:
             try:
-                events.recv(netlink.RESPONSE_BYTES_MAX)
+                events.recv(RESPONSE_BYTES_MAX)
             except OSError as error:
                 # ENOBUFS: notifications were lost. EAGAIN: none is queued.
                 if error.errno not in (errno.ENOBUFS, errno.EAGAIN):
@@ -95,9 +102,7 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
             desired.add(max(1, before_foreign))
         for priority in desired - our_priorities:
             with suppress(FileExistsError):  # the previous proxy has already added the rule
-                kernel.change(
-                    fib_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _encode_rule(pods, priority)
-                )
+                kernel.change(fib_rules.RTM_NEWRULE, CREATE_EXCLUSIVE, _encode_rule(pods, priority))
         for priority in our_priorities - desired:
             with suppress(FileNotFoundError):
                 kernel.change(fib_rules.RTM_DELRULE, 0, _encode_rule(pods, priority))

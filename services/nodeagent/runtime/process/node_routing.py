@@ -34,6 +34,10 @@ from pybernetes.linux.netlink import (
     RTN_BLACKHOLE,
     Netlink,
     RouteHeader,
+)
+from pybernetes.linux.netlink_messages import (
+    CREATE_EXCLUSIVE,
+    NLM_F_CREATE,
     attribute,
     number_attribute,
     text_attribute,
@@ -66,7 +70,7 @@ def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4
     neighbors.add(node, socket.AF_INET, uplink, itself)
     # Packets for a pod that is gone must not return to the bridge.
     no_pod = RouteHeader(table=POD_TABLE, protocol=netlink.RTPROT_STATIC, route_type=RTN_BLACKHOLE)
-    node.change(netlink.RTM_NEWROUTE, netlink.CREATE_EXCLUSIVE, no_pod.pack())
+    node.change(netlink.RTM_NEWROUTE, CREATE_EXCLUSIVE, no_pod.pack())
     node.change(fib_rules.RTM_DELRULE, 0, _rule(RT_TABLE_LOCAL))
     rules_in_order = (
         _rule(RT_TABLE_LOCAL, interface="lo"),
@@ -76,7 +80,7 @@ def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4
         _rule(RT_TABLE_LOCAL),
     )
     for rule in rules_in_order:
-        node.change(fib_rules.RTM_NEWRULE, netlink.NLM_F_CREATE, rule)
+        node.change(fib_rules.RTM_NEWRULE, NLM_F_CREATE, rule)
 
 
 def add_pod(node: Netlink, index: int, node_ip: IPv4Address, pod_ip: IPv4Address) -> None:
