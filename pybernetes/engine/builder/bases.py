@@ -9,7 +9,7 @@
 The image's layers are locked until the build ends, so that no prune removes them.
 
 A layer is *outdated* if it keeps its files' owners in another way than this build would (see
-`UnpackingStore`). Its image is then copied or pulled again, if that is possible.
+`layer_kinds`). Its image is then copied or pulled again, if that is possible.
 """
 
 import platform
@@ -29,7 +29,7 @@ from ..core.manifests import ImageError
 from ..core.references import Reference
 from ..images import archives, save
 from ..images.built import DAMAGED
-from ..images.layer_store import is_recorded
+from ..images.layer_kinds import is_recorded
 from ..images.layers import ensure_real
 from ..images.store import DamagedImage, Store, StoredImage
 from .workspace import Workspace

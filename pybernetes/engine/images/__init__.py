@@ -12,8 +12,8 @@ These modules keep images:
 
 - `store` holds the names and configs of one cluster's images.
 - `built` records locally built images, so that they can be loaded into any cluster.
-- `layer_store` holds the layers, which clusters share. `location` chooses its directory, and
-  `seals` detects damaged layers.
+- `layer_store` holds the layers, which clusters share. `location` chooses its directory,
+  `layer_kinds` tells apart the ways of unpacking, and `seals` detects damaged layers.
 - `file_trees` reads the files of stored layers, without mounting them.
 
 These modules turn a tar archive (see `tar_format`) into a layer:

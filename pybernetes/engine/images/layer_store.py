@@ -1,7 +1,7 @@
 """The unpacked layers of images, which all clusters of a user may share.
 
-Below, CHAIN is a letter for who unpacked a layer (see `kind`), followed by its OCI chain ID. LAYER
-is any layer's name, which is the name of its directory under `layers/`.
+Below, CHAIN is the letter of a layer's kind (see `layer_kinds`), followed by its OCI chain ID.
+LAYER is any layer's name, which is the name of its directory under `layers/`.
 
 - `layers/CHAIN/`: a layer's files. If they were unpacked without root, the user owns them all.
 - `layers/CHAIN-owners/`: the same files, with their owners mapped to the user's subordinate IDs.
@@ -37,7 +37,6 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pybernetes.linux import ownership_records, users
 from pybernetes.linux.files import (
     names_in,
     replace_file,
@@ -46,13 +45,12 @@ from pybernetes.linux.files import (
     sync_file_system,
 )
 from pybernetes.linux.machine import boot_id
-from pybernetes.linux.xattrs import xattr_names
 from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
-from ..host import container_files, directory_locks, privileges, usage
-from ..host.owner_keeping import OwnerKeeping
+from ..host import container_files, directory_locks, usage
 from . import seals
+from .layer_kinds import KINDS, is_machine_root
 from .seals import Seal
 
 REMOVED_PREFIX = "removed-"
@@ -62,12 +60,6 @@ SINGLE_OWNER_COPY = re.compile(r".+-\d+-\d+")
 CACHE_BYTES_MAX = 10 * 10**9
 """How much is kept of the layers that no cluster refers to."""
 CLUSTER_HASH_CHARACTERS = 32
-
-# A layer's first letter says who unpacked it, and so how it keeps owners and whiteouts.
-ROOT_KIND = "r"
-USER_KIND = "u"
-TRACED_KIND = "t"  # for traced containers; owners are recorded in xattrs
-KINDS = (ROOT_KIND, USER_KIND, TRACED_KIND)
 
 
 class Staging(NamedTuple):
@@ -96,24 +88,6 @@ def surplus_layers(layers: Iterable[CachedLayer], bytes_max: int) -> set[str]:
         if total_bytes > bytes_max:
             surplus.add(layer.name)
     return surplus
-
-
-def kind(owners: OwnerKeeping) -> str:
-    """Return the first letter of the layers that this process unpacks."""
-    if is_machine_root():
-        return ROOT_KIND
-    return TRACED_KIND if owners.are_recorded else USER_KIND
-
-
-def is_machine_root() -> bool:
-    """Return whether this process can give layers every owner, devices and `trusted` xattrs."""
-    return privileges.is_host_root() and users.last_ids().uid == users.ID_MAX
-
-
-def is_recorded(layer_directory: Path) -> bool:
-    """Return whether a layer's owners are recorded in xattrs; some file systems have no xattrs."""
-    is_traced = layer_directory.name.startswith(TRACED_KIND)
-    return is_traced and ownership_records.STAT in xattr_names(str(layer_directory))
 
 
 class LayerStore:

@@ -18,7 +18,7 @@ from pybernetes.linux.xattrs import OVERLAY_XATTRS
 from ..host import recorded_stream, tree_reader, tree_stream
 from ..host.owner_keeping import OwnerKeeping
 from ..layer_stack import OPAQUE_MARKER, is_whiteout_device
-from .layer_store import is_recorded
+from .layer_kinds import is_recorded
 from .tar_format import (
     CHUNK_BYTES,
     ENCODING,

@@ -26,7 +26,8 @@ from ..core.configuration import Configuration, configuration
 from ..host import directory_locks, user_namespace
 from ..host.owner_keeping import OwnerKeeping
 from . import location
-from .layer_store import LayerStore, kind, records
+from .layer_kinds import kind
+from .layer_store import LayerStore, records
 
 OWNERS_SUFFIX = "-owners"
 """Ends the name of a rootless cluster's layer whose files have their real owners."""
@@ -383,9 +384,8 @@ class Store:
 class UnpackingStore(Store):
     """A store into which new layers can be unpacked.
 
-    `owners` says how this process preserves the owners of files. Layers that were unpacked in
-    different ways cannot be mixed, so the first character of a layer's name, its *kind*, tells the
-    way.
+    `owners` says how this process preserves the owners of files. That decides the kind of its
+    layers (see `layer_kinds`).
     """
 
     def __init__(

@@ -24,7 +24,7 @@ import msgspec
 from pybernetes.engine.core.manifests import Blob, ImageError
 from pybernetes.engine.host import privileges, user_namespace
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, detect_owner_keeping
-from pybernetes.engine.images import layer_store, layers
+from pybernetes.engine.images import layer_kinds, layer_store, layers
 from pybernetes.engine.images.pack import pack_layer
 from pybernetes.engine.images.store import (
     OWNERS_SUFFIX,
@@ -93,7 +93,7 @@ def pack(data_dir: Path) -> None:
                     packed_layers[layer_name] = _pack_layer(
                         store.layer(layer_name), len(packed_layers) + 1
                     )
-            has_recorded_owners = layer_store.is_recorded(store.layer(image.layers[0]))
+            has_recorded_owners = layer_kinds.is_recorded(store.layer(image.layers[0]))
         images.append(
             Image(
                 id=image.id,

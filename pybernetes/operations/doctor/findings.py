@@ -171,7 +171,7 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
 
 def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restriction | None:
     """Return why the files of a container's image lack their owners."""
-    from pybernetes.engine.images.layer_store import TRACED_KIND
+    from pybernetes.engine.images.layer_kinds import TRACED_KIND
     from pybernetes.engine.images.store import Store, has_owners
 
     if not spec.is_rootless_full:

@@ -11,7 +11,7 @@ from pybernetes.cluster import host_isolation
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.host import privileges, restrictions, user_namespace
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
-from pybernetes.engine.images.layer_store import is_machine_root
+from pybernetes.engine.images.layer_kinds import is_machine_root
 from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
 from pybernetes.linux import mounting, namespaces
 from pybernetes.machinery.host_restrictions import USE_FULL, Restriction

@@ -19,7 +19,7 @@ from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.host.owner_keeping import detect_owner_keeping
 from pybernetes.engine.images import load
 from pybernetes.engine.images.built import DAMAGED, BuiltImage
-from pybernetes.engine.images.layer_store import kind as layer_kind
+from pybernetes.engine.images.layer_kinds import kind as layer_kind
 from pybernetes.engine.images.store import EMPTY_LAYER, DamagedImage, Store, has_owners
 from pybernetes.formats.platforms import architecture_mismatch
 from pybernetes.machinery.host_restrictions import Restriction

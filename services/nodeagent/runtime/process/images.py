@@ -28,7 +28,7 @@ from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.core.references import Reference
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
-from pybernetes.engine.images.layer_store import is_recorded
+from pybernetes.engine.images.layer_kinds import is_recorded
 from pybernetes.engine.images.store import DamagedImage, StoredImage, UnpackingStore
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
