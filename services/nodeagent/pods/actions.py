@@ -1,12 +1,12 @@
 """The operations on a pod's sandbox and containers, with their volumes, hooks and events.
 
-A pod's worker calls them through `steps.py`, to carry out the plan of a sync.
+A pod's worker calls them through `steps.py`, to carry out the plan of a sync. What the runtime is
+told about a container comes from `container_config.py`.
 """
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,42 +19,35 @@ from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
-from ..core.images.pull_secrets import logins_of
 from ..core.node.features import as_supported
 from ..core.node.settings import SYNC_FREQUENCY_S
 from ..core.pods import environment as env
-from ..core.pods import forgiven, reboot
-from ..core.pods.capabilities import as_in_containerd
+from ..core.pods import reboot
 from ..core.pods.events import field_path_of
-from ..core.pods.identity import has_strict_groups, identity_of
-from ..core.pods.observed import UNKNOWN_CODE, Observed
+from ..core.pods.observed import Observed
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
 from ..core.pods.resize import (
-    limits_of,
     memory_decrease_error,
     with_allocated_resources,
     with_effective_resources,
 )
 from ..core.pods.resolver import resolver_of
-from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, should_restart
-from ..core.pods.security import Security, is_privileged, security_of
+from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff
+from ..core.pods.security import is_privileged
 from ..core.pods.stop_order import spec_grace_s
-from ..core.resources.oom import oom_score
-from ..core.volumes.contents import used_volumes
-from ..core.volumes.ephemeral import all_containers, target_of
-from ..core.volumes.pvc import annotated_groups
+from ..core.volumes.ephemeral import all_containers, container_named
 from ..devices.pods import PodDevices
 from ..host import log_links
 from ..runtime.protocol import (
-    ContainerConfig,
     ContainerRuntime,
     SandboxConfig,
     StartError,
 )
 from ..volumes import files
 from ..volumes.pods import PodVolumes
-from . import env_files, hooks, host_names, mount_points, placement, resolv_conf, termination
+from . import hooks, host_names, placement, resolv_conf, termination
 from .addresses import AddressPool
+from .container_config import ContainerConfigs
 from .policy_gate import PolicyGate
 from .prober import Prober
 from .references import ReferenceReader
@@ -87,6 +80,18 @@ class PodActions:
     policies: PolicyGate | None = None  # delays a new pod until its NetworkPolicies apply
     simulator: "Simulator | None" = None
     """Set for the fake runtime."""
+
+    @property
+    def _container_configs(self) -> ContainerConfigs:
+        return ContainerConfigs(
+            config=self.config,
+            runtime=self.runtime,
+            volumes=self.volumes,
+            devices=self.devices,
+            recorder=self.recorder,
+            groups=self.groups,
+            seccomp_default=self.seccomp_default,
+        )
 
     def without_unsupported(self, pod: Pod) -> Pod:
         """Return a pod without the settings that the emulated Kubernetes release ignores."""
@@ -184,13 +189,13 @@ class PodActions:
             await self._create_and_start(pod, step, references, ip)
         except StartError as error:
             if error.reason == PULL_FAILED and not self.config.release.disables("1.37"):
-                self._warn_of_pull_secrets(pod, references)
+                self._container_configs.warn_of_pull_secrets(pod, references)
             raise
 
     async def _create_and_start(
         self, pod: Pod, step: StartContainer, references: env.References, ip: str
     ) -> None:
-        container = _container_named(self.without_unsupported(pod), step.name)
+        container = container_named(self.without_unsupported(pod), step.name)
         is_creation_reported = False  # a runtime may report it, with more detail
 
         def emit(reason: str, message: str) -> None:
@@ -206,13 +211,14 @@ class PodActions:
             # The pod must not be frozen for a volume copy while its volumes are set up, because
             # that may change their files, as `fsGroup` does.
             async with self.prober.freezer.changing(pod.metadata.uid):
-                container_config = await self._prepare_container(
+                container_config = await self._container_configs.prepare(
                     pod, container, step.attempt, references, ip
                 )
         except env.NotMounted as error:
             raise StartError(NOT_MOUNTED, str(error), event="FailedMount") from error
         except env.ConfigError as error:  # as in the kubelet, the image is pulled regardless
-            await self.runtime.pull(self._image_config(pod, container, references), emit)
+            image_config = self._container_configs.image_config(pod, container, references)
+            await self.runtime.pull(image_config, emit)
             raise StartError("CreateContainerConfigError", str(error)) from error
         try:
             async with self.prober.freezer.changing(pod.metadata.uid):
@@ -227,108 +233,6 @@ class PodActions:
         if hook is not None and not await self._run_hook(pod, container, "PostStartHook", hook, ip):
             stop = StopContainer(container.name, spec_grace_s(pod), "FailedPostStartHook")
             await self.stop_containers(pod, [stop], ip)
-
-    async def _prepare_container(
-        self, pod: Pod, container: Container, attempt: int, references: env.References, ip: str
-    ) -> ContainerConfig:
-        """Mount a container's volumes and return its runtime config. Raises ConfigError.
-
-        Kubernetes: `generateContainerConfig`.
-        """
-        target = target_of(pod, container.name)
-        if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
-            raise env.ConfigError(f"unable to find target container {target}")
-        env_file_texts = await in_thread(env_files.read, self.pod_dir(pod), container)
-        references = replace(references, files=env_file_texts, is_strict=self.config.strict)
-        # As in the kubelet, the error of a volume comes before that of a variable.
-        ready_volumes = await self.volumes.set_up(pod, references, ip, container)
-        variables = env.environment(pod, container, references, self.config.node_ip, ip)
-        for message in forgiven.env_file_faults(container, env_file_texts):
-            self.event(pod, container.name, "Warning", FORGIVEN, message)
-        bound = await self.volumes.bind(pod, container, variables, ready_volumes)
-        termination_mounts = await in_thread(
-            termination.create_message_file,
-            self.pod_dir(pod),
-            container,
-            attempt,
-            bound.mounts,
-            self.runtime.owners,
-        )
-        cdi_names, edits = await self.devices.edits(pod, container)
-        device_mounts = await self.volumes.bind_for_devices(edits)
-        if nested_points := mount_points.find_nested(pod, container, bound.mounts):
-            await in_thread(mount_points.create, nested_points)
-        command, arguments = env.command(container, variables)
-        identity = identity_of(pod, container)
-        volume_groups = annotated_groups(pod, used_volumes(pod), references)
-        effective = with_effective_resources(pod)
-        return replace(
-            self._image_config(pod, container, references),
-            attempt=attempt,
-            command=command,
-            args=arguments,
-            env={**edits.default_env, **variables, **edits.env},
-            working_dir=container.working_dir,
-            mounts=[*bound.mounts, *termination_mounts, *device_mounts],
-            devices={**bound.devices, **edits.devices},
-            cdi_devices=cdi_names,
-            annotations=edits.annotations,
-            user=identity.user,
-            group=identity.group,
-            groups=[*identity.groups, *volume_groups, *edits.groups],
-            strict_groups=has_strict_groups(pod),
-            runs_once=not should_restart(container, pod.spec.restart_policy, UNKNOWN_CODE),
-            tty=container.tty,
-            stdin=container.stdin,
-            stdin_once=container.stdin_once,
-            target=target,
-            limits=limits_of(effective, _container_named(effective, container.name)),
-            oom_score=oom_score(pod, container, self.groups.capacity_bytes),
-            security=self._security(pod, container, attempt),
-            stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
-            log_link=log_links.link_of(self.config.data_dir, pod.metadata, container.name, attempt),
-        )
-
-    def _security(self, pod: Pod, container: Container, attempt: int) -> Security:
-        """Return a container's security settings, and report those that are forgiven."""
-        security = security_of(pod, container, seccomp_default=self.seccomp_default)
-        if self.config.strict:
-            return as_in_containerd(security)
-        # A CRI runtime interprets the names itself, and a privileged container has all anyway.
-        if attempt == 0 and self.runtime.name != "cri" and not security.privileged:
-            for message in forgiven.prefixed_capabilities(security.add):
-                self.event(pod, container.name, "Warning", FORGIVEN, message)
-        return security
-
-    def _image_config(
-        self, pod: Pod, container: Container, references: env.References
-    ) -> ContainerConfig:
-        """Return the part of a container's config that selects its image."""
-        return ContainerConfig(
-            name=container.name,
-            attempt=0,
-            image=container.image,
-            pull_policy=container.image_pull_policy,
-            command=container.command,
-            logins=logins_of(self._pull_secrets(pod, references)),
-        )
-
-    def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
-        """Return the data of the pod's imagePullSecrets."""
-        if self.config.release.disables("1.37"):  # later releases warn only after a failed pull
-            self._warn_of_pull_secrets(pod, references)
-        names = [secret.name for secret in pod.spec.image_pull_secrets]
-        return [env.secret_data(references, name, optional=True) for name in names]
-
-    def _warn_of_pull_secrets(self, pod: Pod, references: env.References) -> None:
-        names = [secret.name for secret in pod.spec.image_pull_secrets]
-        missing = ", ".join(name for name in names if references.secrets.get(name) is None)
-        if missing:
-            text = (
-                f"Unable to retrieve some image pull secrets ({missing});"
-                " attempting to pull the image may not succeed."
-            )
-            self.event(pod, "", "Warning", "FailedToRetrieveImagePullSecret", text)
 
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
         """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL.
@@ -354,7 +258,7 @@ class PodActions:
 
         Kubernetes: `killContainer`.
         """
-        container = _container_named(pod, step.name)
+        container = container_named(pod, step.name)
         self.event(pod, step.name, "Normal", "Killing", step.message)
         deadline_s = asyncio.get_running_loop().time() + step.grace_s
         hook = container.lifecycle.pre_stop if container.lifecycle else None
@@ -474,7 +378,3 @@ class PodActions:
 def _sysctls(spec: PodSpec) -> dict[str, str]:
     sysctls = spec.security_context.sysctls if spec.security_context else ()
     return {sysctl.name: sysctl.value for sysctl in sysctls}
-
-
-def _container_named(pod: Pod, name: str) -> Container:
-    return next(container for container in all_containers(pod) if container.name == name)

@@ -35,6 +35,7 @@ RUNTIME = ("runtime.py", "files.py", "network.py")
 TRACED_FILES = {
     "process": (
         "pods/actions.py",
+        "pods/container_config.py",
         "volumes/files.py",
         "volumes/atomic.py",
         "volumes/memory.py",

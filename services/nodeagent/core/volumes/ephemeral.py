@@ -28,6 +28,11 @@ def all_containers(pod: Pod) -> Iterator[Container]:
     yield from ephemeral_containers(pod)
 
 
+def container_named(pod: Pod, name: str) -> Container:
+    """Return one of `all_containers`, which must exist."""
+    return next(container for container in all_containers(pod) if container.name == name)
+
+
 def target_of(pod: Pod, name: str) -> str:
     """Return an ephemeral container's `targetContainerName`, or ""."""
     for container in pod.spec.ephemeral_containers:
