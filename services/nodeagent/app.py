@@ -418,13 +418,13 @@ def _connect_heartbeat(
     own_node = informers.of(Node, field_selector=f"metadata.name={name}")
     heartbeat.watched_node = partial(own_node.get, "", name)
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
-    actions.volumes.staging.on_use_changed = heartbeat.poke
+    actions.volumes.staging.on_use_changed = heartbeat.request_update
     heartbeat.on_node = refresh_tokens
-    tokens.on_refreshed = heartbeat.poke
+    tokens.on_refreshed = heartbeat.request_update
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
     heartbeat.on_registered = manager.resync_static
     heartbeat.devices = devices.plugins.counts
-    devices.plugins.on_capacity = heartbeat.poke
+    devices.plugins.on_capacity = heartbeat.request_update
 
 
 def _service_handle(shutdown: Shutdown, stop_serving: Drain) -> RunningService:

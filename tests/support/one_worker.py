@@ -39,7 +39,7 @@ class OneWorker(PodBench):
     async def start(self, name: str) -> PodStatus:
         """Start the worker of a pod that `run` has created."""
         self.worker = PodWorker(self.pod(name), self.actions, self.client, SystemClock())
-        await self.runtime.start(lambda _uid: self.worker.poke())
+        await self.runtime.start(lambda _uid: self.worker.request_sync())
         self.tasks.append(asyncio.create_task(self.worker.run()))
         self.tasks.append(asyncio.create_task(self._forward_changes(name)))
         return await self.settled()

@@ -141,7 +141,7 @@ class BaseImages:
         except DamagedImage:
             return False
         if is_complete:
-            self._store.use(image)
+            self._store.record_use(image)
         return is_complete
 
     async def _import(

@@ -107,7 +107,7 @@ class BuildCache:
         locks.callback(os.close, lock)
         with suppress(FileNotFoundError):  # another build has just trimmed the records
             os.utime(path)
-        self.layers.use(step.layer)
+        self.layers.record_use(step.layer)
         is_intact = self.layers.check(step.layer, lock)
         return step if is_intact else None
 

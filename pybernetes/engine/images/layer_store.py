@@ -252,7 +252,7 @@ class LayerStore:
             return None
         return seal.entries
 
-    def use(self, name: str) -> None:
+    def record_use(self, name: str) -> None:
         """Update a layer's time of last use."""
         with suppress(FileNotFoundError):
             os.utime(self._flush_marker(name))

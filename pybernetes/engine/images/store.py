@@ -216,7 +216,7 @@ class Store:
         with self.layers.exclusive():
             self._register_with_layer_store()
             _write_record(self._image_path(image.id), image_record)
-        self.use(image)
+        self.record_use(image)
 
     def tag(self, image: StoredImage, names: Iterable[str]) -> None:
         """Point these fully qualified names at an image, replacing earlier targets."""
@@ -261,12 +261,12 @@ class Store:
             for path in (*directories, self.path, self.layers.path / "clusters"):
                 sync_directory(path)
 
-    def use(self, image: StoredImage) -> None:
+    def record_use(self, image: StoredImage) -> None:
         """Update an image's time of last use."""
         with suppress(FileNotFoundError):
             os.utime(self._image_path(image.id))
         for layer in image.layers:
-            self.layers.use(layer)
+            self.layers.record_use(layer)
 
     def remove(self, image_id: str) -> bool:
         """Remove an image and its unshared layers; return False if a container uses it."""

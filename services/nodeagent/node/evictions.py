@@ -212,7 +212,7 @@ class Evictions:
             if worker.observed and eviction.has_dead_containers(worker.pod, worker.observed):
                 with contain_errors("container removal", pod=worker.pod.metadata.name):
                     await self._images.remove_containers(worker.pod.metadata.uid)
-                worker.poke()
+                worker.request_sync()
 
     def _evict(self, worker: PodWorker, decision: Eviction) -> None:
         """Have a pod's worker terminate it, and report that.

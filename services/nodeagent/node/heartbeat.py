@@ -70,8 +70,8 @@ class _LastReport:
     reported_at: datetime | None = None
     reachable: bool = True
     unschedulable: bool = False
-    poke_count: int = 0
-    """The number of `poke` calls that the last successful heartbeat has covered."""
+    update_request_count: int = 0
+    """The number of `request_update` calls that the last successful heartbeat has covered."""
     desired: Json | None = None
     """The status that was last sent."""
     stored: NodeStatus | None = None
@@ -87,7 +87,7 @@ class _NodeCheck:
 
     node: Node
     inputs: object
-    """The poke count, the runtime's fault and the annotations at that time, for comparison."""
+    """The count of update requests, the runtime's fault and the annotations at that time."""
     at_s: float
 
 
@@ -144,8 +144,8 @@ class Heartbeat:
         self._clock = clock
         self._recorder = recorder
         self._host_ports = host_ports
-        host_ports.on_change = self.poke
-        evictions.on_change = self.poke
+        host_ports.on_change = self.request_update
+        evictions.on_change = self.request_update
         self._settings = settings
         self._evictions = evictions
         self._not_ready_message = ""
@@ -166,9 +166,9 @@ class Heartbeat:
         """Returns the Node from a watch, which may be stale."""
         self.has_csi_drivers: Callable[[], bool] = lambda: False
         self._last_check: _NodeCheck | None = None
-        self._poked = asyncio.Event()
-        self._poke_count = 0
-        """The number of `poke` calls so far."""
+        self._update_requested = asyncio.Event()
+        self._update_request_count = 0
+        """The number of `request_update` calls so far."""
         client.progress.add(self)
         self._last_report = _LastReport()
         self._image_cache = _ImageCache()
@@ -183,8 +183,8 @@ class Heartbeat:
         """Send heartbeats until cancelled, retrying quickly after errors."""
         self._recorder.event(self.node_ref, "Normal", "Starting", "Starting kubelet.")
         while True:
-            self._poked.clear()
-            poke_count = self._poke_count
+            self._update_requested.clear()
+            update_request_count = self._update_request_count
             try:
                 await self.beat()
             except ApiError as error:
@@ -200,12 +200,12 @@ class Heartbeat:
                     self._is_registered = True
                     self._has_registered_once.set()
                     self.on_registered()
-                self._last_report.poke_count = poke_count
+                self._last_report.update_request_count = update_request_count
                 self._announce_ready()
                 self._client.progress.moved()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(until_tick_s(self._config.heartbeat_s)):
-                        await self._poked.wait()
+                        await self._update_requested.wait()
 
     async def hold_announcement(self, until: Callable[[], Awaitable[None]]) -> None:
         """Tell the supervisor that the node is ready only after `until`, so that `up` waits too.
@@ -228,24 +228,24 @@ class Heartbeat:
 
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""
-        if self._poke_count != self._last_report.poke_count:
+        if self._update_request_count != self._last_report.update_request_count:
             yield "node status update pending"
 
     def not_ready(self, message: str) -> None:
         """Report the node as NotReady from now on."""
         self._not_ready_message = message
-        self.poke()
+        self.request_update()
 
-    def poke(self) -> None:
+    def request_update(self) -> None:
         """Request an immediate status update."""
-        self._poke_count += 1
-        self._poked.set()
+        self._update_request_count += 1
+        self._update_requested.set()
 
     async def beat(self) -> None:
         """Renew the Lease, and first update the Node if it may be out of date. Raises ApiError."""
         check = self._last_check
         self._last_check = None  # after a failure, the next heartbeat checks again
-        inputs = self._poke_count, self._runtime.fault, self._changing_annotations()
+        inputs = self._update_request_count, self._runtime.fault, self._changing_annotations()
         if check is not None and check.inputs == inputs and self._is_current(check):
             node = check.node
             self.on_node(node)

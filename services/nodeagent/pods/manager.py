@@ -143,7 +143,7 @@ class PodManager:
     def resync_static(self) -> None:
         """Resync static pods, so that their mirror pods are updated after an API server outage."""
         for worker in self._static_workers():
-            worker.poke()
+            worker.request_sync()
 
     def _static_workers(self) -> Iterator[PodWorker]:
         return (worker for worker in self._workers.values() if is_static(worker.pod))
@@ -213,7 +213,7 @@ class PodManager:
         """Wake a pod's worker after a runtime event."""
         worker = self._workers.get(uid)
         if worker is not None:
-            worker.poke()
+            worker.request_sync()
 
     def on_dependency_change(self, uid: str) -> None:
         """Notify a pod's worker that a dependency has changed or become available."""
@@ -276,7 +276,7 @@ class PodManager:
         if changed is not None and is_mirror(changed):
             for static_worker in self._static_workers():
                 if key_of(static_worker.pod) == key_of(changed):
-                    static_worker.poke()
+                    static_worker.request_sync()
             return
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             worker = self._workers.get(old.metadata.uid)

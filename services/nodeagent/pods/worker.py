@@ -4,8 +4,8 @@ Each *sync* observes the pod in the runtime, asks `decide` for a plan, and has `
 the plan's steps. When a plan has no steps, the worker reports the pod's status and waits. A
 deletion or an eviction interrupts a sync, so that it need not wait for a slow image pull or hook.
 
-Level-triggered: `update` and `poke` only request a sync. Each sync decides from the current state,
-so a lost or duplicated wake-up is harmless.
+Level-triggered: `update` and `request_sync` only wake the worker. Each sync decides from the
+current state, so a lost or duplicated wake-up is harmless.
 
 The calls nest like this:
 
@@ -93,7 +93,7 @@ class PodWorker:
         self._sync_requested = asyncio.Event()
         self._sync_scope: asyncio.Timeout | None = None
         """Surrounds the current sync, if any. Making this timeout expire interrupts the sync."""
-        self._probes = PodProbes(actions.prober, actions.recorder, self.poke)
+        self._probes = PodProbes(actions.prober, actions.recorder, self.request_sync)
         reporter_class = MirrorReporter if is_static(pod) else Reporter
         self._reporter = reporter_class(actions, client)
         self._steps = StepRunner(actions, clock, latest_pod=lambda: self._pod)
@@ -192,7 +192,7 @@ class PodWorker:
         """Whether the pod runs, and no step waits for a retry."""
         return self._pod.status.phase == "Running" and not self._steps.failures
 
-    def poke(self) -> None:
+    def request_sync(self) -> None:
         """Request a sync, for example after a container or probe state change."""
         self._sync_requested.set()
 

@@ -12,7 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
 
-from ..volumes.local import awaits_cleanup, remove_finalizer, report_copy, source_of
+from ..volumes.local import awaits_cleanup, pending_source_of, remove_finalizer, report_copy
 from .nodes import Nodes
 from .workers import work
 
@@ -42,7 +42,7 @@ class Volumes:
         await work(self._queue, self._sync)
 
     def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and (awaits_cleanup(new) or source_of(new)):
+        if new is not None and (awaits_cleanup(new) or pending_source_of(new)):
             self._queue.add(new.metadata.name)
 
     def _on_node_reachable(self, node_name: str) -> None:
@@ -62,5 +62,5 @@ class Volumes:
             self._waiting.setdefault(node_name, set()).add(name)
         elif awaits_cleanup(volume):
             await remove_finalizer(self._client, volume)
-        elif source_of(volume):
+        elif pending_source_of(volume):
             await report_copy(self._client, volume)

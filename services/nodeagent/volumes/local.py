@@ -62,7 +62,7 @@ class LocalVolumes:
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._running_copies: dict[str, asyncio.StreamWriter] = {}
         """The standard input of each copying process, by PV name. Closing it aborts the copy."""
-        self._pv_cache.add_index("source", lambda volume: (source_of(volume),))
+        self._pv_cache.add_index("source", lambda volume: (pending_source_of(volume),))
         self._pv_cache.add_handler(self._on_volume_event)
         client.progress.add(self)
 
@@ -89,7 +89,7 @@ class LocalVolumes:
                 volume = self._pv_cache.get("", name)
                 if volume is not None and awaits_cleanup(volume):
                     await self._remove(volume)
-                elif volume is not None and source_of(volume):
+                elif volume is not None and pending_source_of(volume):
                     await self._copy_and_report(volume)
             except (errors.ApiError, OSError) as error:
                 log.warning("cannot update the volume", volume=name, why=str(error))
@@ -100,8 +100,8 @@ class LocalVolumes:
                 self._queue.done(name)
 
     def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        old_source = source_of(old) if old else ""
-        new_source = source_of(new) if new else ""
+        old_source = pending_source_of(old) if old else ""
+        new_source = pending_source_of(new) if new else ""
         if old is not None and old_source and not new_source:  # the copy is complete or deleted
             self._queue.add(old_source)  # its removal may have waited for this copy
             if (stdin := self._running_copies.get(old.metadata.name)) is not None:
@@ -114,10 +114,10 @@ class LocalVolumes:
         name = volume.metadata.name
         failure = ""
         try:
-            await self._copy(source_of(volume), volume)
+            await self._copy(pending_source_of(volume), volume)
             provisioned.mark_used(self._data_dir)
         except (OSError, ConfigError) as error:
-            subject = f'volume "{source_of(volume)}" on node "{self._node_name}"'
+            subject = f'volume "{pending_source_of(volume)}" on node "{self._node_name}"'
             failure = f"failed to copy {subject}: {error}"
             log.warning("cannot copy the volume", volume=name, why=failure)
             self._queue.recheck_after(name, COPY_RETRY_S)
@@ -199,7 +199,7 @@ def _partial_path(path: Path) -> Path:
     return path.with_name(f".{path.name}")
 
 
-def source_of(volume: PersistentVolume) -> str:
+def pending_source_of(volume: PersistentVolume) -> str:
     """Return the name of the PV that must still be copied into this one; empty if none."""
     source = volume.metadata.annotations.get(local_volumes.COPY_FROM, "")
     return "" if awaits_cleanup(volume) else source

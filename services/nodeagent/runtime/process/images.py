@@ -188,7 +188,7 @@ class LocalImages:
                     break  # otherwise the image was just removed, and is pulled again
             except DamagedImage as error:
                 emit("ImageDamaged", f'Container image "{config.image}": {error.strerror}')
-        self.store.use(image)
+        self.store.record_use(image)
         name = reference_of(config.image)
         if name.digest:
             # Images without a name get removed, so store `repository@digest` as a name.

@@ -33,7 +33,7 @@ async def test_disk_pressure_removes_the_containers_of_an_evicted_pod_but_not_it
         client = ObjectsClient(channel, field_manager="test")
         node.run("web", restartPolicy="Always")
         worker = PodWorker(node.pod("web"), actions, client, clock)
-        await runtime.start(lambda _uid: worker.poke())
+        await runtime.start(lambda _uid: worker.request_sync())
         statistics = Statistics(config, runtime, actions.groups, tuple, clock)
         images = ImageGarbageCollector(config, settings, runtime, clock)
         evictions = Evictions(

@@ -61,7 +61,7 @@ async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_fro
         node.run("late", activeDeadlineSeconds=600)
         sandbox = Sandbox(ip="127.99.0.2", created_at=clock.now() - timedelta(hours=1))
         worker = PodWorker(node.pod("late"), one_node.actions(config, runtime), client, clock)
-        await runtime.start(lambda _uid: worker.poke())
+        await runtime.start(lambda _uid: worker.request_sync())
         runtime.restore(node.pod("late").metadata, Observed(sandbox, {}))
         async with asyncio.TaskGroup() as tasks:
             running = tasks.create_task(worker.run())
@@ -83,7 +83,7 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
         main = container("main", "", resources=old, resizePolicy=policy)
         node.run("web", containers=[main], restartPolicy="Always")
         worker = PodWorker(node.pod("web"), one_node.actions(config, runtime), client, clock)
-        await runtime.start(lambda _uid: worker.poke())
+        await runtime.start(lambda _uid: worker.request_sync())
 
         async def settled():
             await eventually(lambda: not worker.left())
@@ -97,7 +97,7 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
             worker.update(node.pod("web"))
             assert "Deferred" in [each.reason for each in (await settled()).conditions]
             worker.shortage = lambda _pod: None
-            worker.poke()
+            worker.request_sync()
             [status] = (await settled()).container_statuses
             running.cancel()
     assert (status.restart_count, status.resources.requests) == (1, new["requests"])
@@ -118,13 +118,13 @@ async def test_a_pod_level_memory_limit_below_usage_is_an_error_until_usage_fall
         (group / "cgroup.controllers").write_text("memory")
         (group / "memory.max").touch()
         worker = PodWorker(node.pod("web"), actions, client, clock)
-        await runtime.start(lambda _uid: worker.poke())
+        await runtime.start(lambda _uid: worker.request_sync())
 
         async def settled(limit, used_mib):
             (group / "memory.current").write_text(str(used_mib << 20))
             node.change("web", {"spec": {"resources": {"limits": {"memory": limit}}}})
             worker.update(node.pod("web"))
-            worker.poke()
+            worker.request_sync()
             await eventually(lambda: not worker.left())
             status = node.pod("web").status
             reasons = [x.reason for x in status.conditions if x.type == "PodResizeInProgress"]
@@ -173,7 +173,7 @@ async def test_the_pod_ip_is_hidden_during_a_mount_and_shown_during_a_pull(
         node.run("web", containers=[main], volumes=[{"name": "v", **source}])
         worker = PodWorker(node.pod("web"), actions, client, clock)
         actions.volumes.on_change = lambda _uid: worker.retry_now()
-        await runtime.start(lambda _uid: worker.poke())
+        await runtime.start(lambda _uid: worker.request_sync())
         await actions.create_sandbox(node.pod("web"))
         async with asyncio.TaskGroup() as tasks:
             running = tasks.create_task(worker.run())
@@ -200,7 +200,7 @@ async def test_a_rebooted_pod_is_marked_unready_and_starts_even_if_that_fails(
             """Run a new worker on an empty runtime; return the pod as `up` would leave it."""
             runtime = await create_runtime(config, clock)
             worker = PodWorker(node.pod("web"), one_node.actions(config, runtime), client, clock)
-            await runtime.start(lambda _uid: worker.poke())
+            await runtime.start(lambda _uid: worker.request_sync())
             async with asyncio.TaskGroup() as tasks:
                 running = tasks.create_task(worker.run())
                 await worker.readiness_checked.wait()
