@@ -8,52 +8,27 @@ from typing import Any
 
 import pytest
 
-from pybernetes.api.core_v1 import ConfigMap, Pod, Secret
+from pybernetes.api.core_v1 import ConfigMap, Pod
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.linux import mounting
 from pybernetes.machinery.host_restrictions import APPARMOR
 from pybernetes.services.nodeagent.core.pods.environment import (
     ConfigError,
-    NotMounted,
     References,
-    TokenKey,
 )
-from pybernetes.services.nodeagent.core.pods.identity import Identity, fs_group, identity_of
+from pybernetes.services.nodeagent.core.pods.identity import fs_group
 from pybernetes.services.nodeagent.core.resources.eviction import empty_dir_violation
-from pybernetes.services.nodeagent.core.volumes import kubelet_dir
-from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.kinds import (
-    Content,
-    Empty,
     File,
     Remote,
-    Written,
 )
 from pybernetes.services.nodeagent.core.volumes.mounts import Mount, mounts
 from pybernetes.services.nodeagent.host import disks
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from pybernetes.services.nodeagent.volumes import atomic, files, layers, remote
-from tests.support import builders
+from tests.support.pod_volumes import CONFIG, OBJECTS, WORK, pod, resolve
 
 needs_root = pytest.mark.needs("root")
-
-SETTINGS = ConfigMap(data={"A": "b", "file": "text"})
-PASSWORD = Secret(data={"key": "c2VjcmV0"})
-OBJECTS = References(config_maps={"settings": SETTINGS}, secrets={"password": PASSWORD})
-CONFIG = {"name": "config", "configMap": {"name": "settings", "defaultMode": 0o400}}
-WORK: dict[str, Any] = {"name": "work", "emptyDir": {}}
-
-
-def pod(container: dict[str, Any] | None = None, **spec: Any) -> Pod:
-    """Return a pod whose container mounts all volumes, unless it has its own volumeMounts."""
-    names = [each["name"] for each in spec.get("volumes", ())]
-    mounted = [{"name": name, "mountPath": f"/{name}"} for name in names]
-    each = {"name": "main", "image": "app", "volumeMounts": mounted} | (container or {})
-    return builders.pod(uid="u", containers=[each], **spec)
-
-
-def resolve(subject: Pod, references: References = OBJECTS) -> list[Content]:
-    return list(contents(subject, references, "10.0.0.1", "10.0.0.2"))
 
 
 @pytest.fixture
@@ -128,72 +103,6 @@ def test_secret_volume_is_on_tmpfs_unless_an_older_agent_put_it_on_disk(root: Pa
     assert mounting.below(data_dir) == []
 
 
-def test_unavailable_volume_gives_a_descriptive_error() -> None:
-    def error_of(**source: Any) -> str:
-        with pytest.raises(NotMounted) as caught:
-            resolve(pod(volumes=[{"name": "v", **source}]))
-        return str(caught.value).removeprefix('MountVolume.SetUp failed for volume "v" : ')
-
-    items = [{"key": "nope", "path": "x"}]
-    assert error_of(configMap={"name": "gone"}) == 'configmap "gone" not found'
-    assert (
-        error_of(configMap={"name": "settings", "items": items})
-        == "configmap references non-existent config key: nope"
-    )
-    assert (
-        error_of(secret={"secretName": "password", "items": items})
-        == "references non-existent secret key: nope"
-    )
-    bundle = {"clusterTrustBundle": {"name": "roots", "path": "ca.pem"}}
-    assert "clustertrustbundle.certificates.k8s.io" in error_of(projected={"sources": [bundle]})
-    assert error_of(gitRepo={"repository": "r"}) == "git-repo volume plugin has been disabled"
-    assert "no volume plugin matched" in error_of(flocker={"datasetName": "d"})
-    assert "driver name ebs.csi.aws.com not found" in error_of(
-        awsElasticBlockStore={"volumeID": "1"}
-    )
-    pages = "hugePages storage requested, but there is no resource request for huge pages"
-    assert error_of(emptyDir={"medium": "HugePages"}) == f"medium HugePages: {pages}"
-    assert error_of(emptyDir={"medium": "Paper"}) == 'unknown storage medium "Paper"'
-
-
-def test_unused_volume_is_not_resolved() -> None:
-    unused = {"name": "gone", "configMap": {"name": "gone"}}
-    assert resolve(pod({"volumeMounts": []}, volumes=[unused, WORK])) == []
-
-
-def test_optional_sources_may_be_missing_and_the_last_duplicate_path_wins() -> None:
-    missing = {"key": "nope", "path": "x"}
-    sources: list[Any] = [
-        {"configMap": {"name": "gone", "optional": True}},
-        {"secret": {"name": "password", "items": [missing], "optional": True}},
-        {"clusterTrustBundle": {"name": "roots", "path": "ca.pem", "optional": True}},
-        {"configMap": {"name": "settings", "items": [{"key": "A", "path": "same"}]}},
-        {"secret": {"name": "password", "items": [{"key": "key", "path": "same"}]}},
-    ]
-    [volume] = resolve(pod(volumes=[{"name": "all", "projected": {"sources": sources}}]))
-    assert isinstance(volume, Written)
-    assert volume.files == (File("ca.pem", b"", 0o644), File("same", b"secret", 0o644))
-
-
-def test_memory_empty_dir_is_capped_by_size_limit_and_pod_memory() -> None:
-    def size(limit: str | None, *memory: str) -> int:
-        common = {"image": "app", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
-        containers = [
-            {"name": f"c{number}", "resources": {"limits": {"memory": each}}} | common
-            for number, each in enumerate(memory or ("0",))
-        ]
-        volume = {"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": limit}}
-        [resolved] = resolve(builders.pod(containers=containers, volumes=[volume]))
-        assert isinstance(resolved, Empty)
-        return resolved.size_bytes
-
-    assert size("1Mi", "8Mi", "8Mi") == 1 << 20
-    assert size("1Gi", "8Mi", "8Mi") == 16 << 20
-    assert size(None, "8Mi") == 8 << 20
-    assert size(None, "8Mi", "0") == 8 << 20
-    assert size(None) == 0
-
-
 def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) -> None:
     subject = pod(volumes=[CONFIG, {"name": "work", "emptyDir": {"sizeLimit": "64Ki"}}])
     files.prepare(root, resolve(subject), owners=REAL_OWNERS)
@@ -226,37 +135,6 @@ def test_fs_group_owns_the_files_of_a_volume(root: Path) -> None:
     assert ownership_of(volume_paths["config"] / "own") == (0, 4321, 0o2755)
     assert ownership_of(volume_paths["config"] / "open") == (0, 4321, 0o444)
     assert ownership_of(volume_paths["work"]) == (0, 4321, 0o2777)
-
-
-def test_token_file_is_private_with_run_as_user_or_fs_group() -> None:
-    volume = {"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}
-    tokens = References(tokens={TokenKey("", 3600): "secret"})
-
-    def file(container: dict[str, Any], **spec: Any) -> File:
-        [written] = resolve(pod(container, volumes=[volume], **spec), tokens)
-        assert isinstance(written, Written)
-        return written.files[0]
-
-    assert file({}) == File("t", b"secret", 0o644)
-    assert file({"securityContext": {"runAsUser": 7}}) == File("t", b"secret", 0o600, 7)
-    assert file({}, securityContext={"fsGroup": 8}) == File("t", b"secret", 0o600)
-
-
-def test_config_map_volume_is_always_mounted_read_only() -> None:
-    mounted = [{"name": name, "mountPath": f"/{name}"} for name in ("config", "work")]
-    subject = pod({"volumeMounts": mounted}, volumes=[CONFIG, WORK])
-    read_only_by_volume = {
-        each.volume: each.read_only
-        for each in mounts(subject.spec.containers[0], {}, resolve(subject))
-    }
-    assert read_only_by_volume == {"config": True, "work": False}
-
-
-def test_container_security_context_overrides_the_pods() -> None:
-    common = {"runAsUser": 1, "runAsGroup": 2, "supplementalGroups": [3], "fsGroup": 4}
-    subject = pod({"securityContext": {"runAsUser": 0}}, securityContext=common)
-    assert identity_of(subject, subject.spec.containers[0]) == Identity(0, 2, (3, 4))
-    assert identity_of(pod(), pod().spec.containers[0]) == Identity()
 
 
 def test_invalid_volume_mount_gives_a_descriptive_error(root: Path) -> None:
@@ -484,17 +362,3 @@ def test_kubelet_directory_consists_of_the_nodes_directories(root: Path, tmp_pat
         "/k/plugins_registry": "plugins_registry",
         "/k/pods": "volumes",
     }
-
-
-def test_a_data_directory_in_the_kubelet_directory_is_not_mapped_again() -> None:
-    path = kubelet_dir.PATH / "volumes"
-    assert kubelet_dir.on_host(path, kubelet_dir.PATH) == path
-
-
-def test_the_default_size_of_a_memory_volume_includes_the_limits_of_sidecars() -> None:
-    limited = {"resources": {"limits": {"memory": "8Mi"}}}
-    main = {"name": "main", "volumeMounts": [{"name": "v", "mountPath": "/v"}]} | limited
-    inits = [{"name": "side", "restartPolicy": "Always"} | limited]
-    volumes = [{"name": "v", "emptyDir": {"medium": "Memory"}}]
-    [resolved] = resolve(builders.pod(containers=[main], initContainers=inits, volumes=volumes))
-    assert resolved.size_bytes == 16 << 20
