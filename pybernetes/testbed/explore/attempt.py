@@ -247,7 +247,7 @@ class _Driver:
         is_first_step_of_fault = self._step_number <= self._plan.first
         while True:
             change_count = observer.change_counts.total()
-            await asyncio.sleep(BLOCKED_S * slowdown())  # longer on a busy machine
+            await asyncio.sleep(BLOCKED_S * slowdown())
             # In the fault's first step, there is nothing to wait for before the first change.
             may_be_waiting = change_count > 0 or not is_first_step_of_fault
             if may_be_waiting and observer.change_counts.total() == change_count:
@@ -350,8 +350,8 @@ class _Driver:
         if not differences and self._is_patient:  # whatever differs after this is a late change
             with self._slots.lend():
                 await asyncio.sleep(self._patience_s)
-        # The wait returns a write that the operator keeps repeating, if there is one.
-        self._baseline.repeats_writes |= await self._run.wait_until_idle(self._quiet_s) is not None
+        futile_write = await self._run.wait_until_idle(self._quiet_s)
+        self._baseline.repeats_writes |= futile_write is not None
         self._trace.append(self._run.observer.state())
         return self._run.violations()
 

@@ -154,13 +154,12 @@ class Baseline:
         kinds = options.faults or KINDS
         plans = [plan for plan in self._all_plans() if plan.kind in kinds]
         planned = {plan.kind for plan in plans}
-        # KINDS maps each kind of fault to a description of what it requires.
         untried = [f"{kind} needs {KINDS[kind]}" for kind in kinds if kind not in planned]
         if not plans:
             raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
         if options.plans:
             plans = select_by_name(plans, options.plans)
-        shard, shards = map(int, options.shard.split("/"))  # "2/5" is the second of five parts
+        shard, shards = map(int, options.shard.split("/"))
         selected = [plan for plan in plans if shard_of(plan, shards, options.namespace) == shard]
         return selected, untried
 
@@ -226,9 +225,9 @@ class Baseline:
 
     def learn_from_unfired(self, attempt: Attempt) -> None:
         """Learn from a run whose fault never fired, if its objects differ nevertheless."""
-        # `previous` is the last step that matched. If the attempt also ended at that step, the
-        # operator was restarted after the match, to give it a stale view. That restart caused the
-        # differences, so the run was not undisturbed.
+        # If the attempt ended at the last step that matched, the operator was restarted after the
+        # match, to give it a stale view. That restart caused the differences, so the run was not
+        # undisturbed.
         if attempt.previous == attempt.step:
             return
         if findings.current_differences(attempt, self.reference, only_objects=True):
@@ -311,8 +310,8 @@ class Baseline:
         ignores = self._shared.ignores
         if unmet := await run.wait_for_assertions():
             raise Stuck(unmet[0])
-        # The wait returns a write that the operator keeps repeating, if there is one.
-        self.repeats_writes |= await run.wait_until_idle(quiet_s) is not None
+        futile_write = await run.wait_until_idle(quiet_s)
+        self.repeats_writes |= futile_write is not None
         self._idle_at[run] = time.monotonic()
         if "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf:
             self._is_kopf = True
