@@ -1,15 +1,11 @@
 """The theme of the CRDs in `crds.py`: all that makes a controller choose one of their versions."""
 
-from typing import TYPE_CHECKING
-
 from . import crds
+from .draws import Draw, Theme
 from .steps import HOME, Step
 
-if TYPE_CHECKING:
-    from .histories import Draw, Theme
 
-
-def versions(draw: "Draw") -> "Theme":
+def versions(draw: Draw) -> Theme:
     kind = draw.one(*crds.VERSIONS)
     api_version, plural = crds.RESOURCES[kind]
     _, names = crds.VERSIONS[kind]
