@@ -283,7 +283,9 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 
 
 @pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
-@pytest.mark.parametrize("release", [FIFTH, SIXTH, pytest.param(SEVENTH, marks=pytest.mark.core)])
+@pytest.mark.parametrize(
+    "release", [FIFTH, SIXTH, SEVENTH, pytest.param(EIGHTH, marks=pytest.mark.core)]
+)
 def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, release, is_root):
     machine = lab.add("one")
     old_bin = install(release)
@@ -335,7 +337,7 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
 
 
 @pytest.mark.parametrize("mode", ["root", "user", "traced"])
-@pytest.mark.parametrize("release", [SIXTH, SEVENTH])
+@pytest.mark.parametrize("release", [SIXTH, SEVENTH, EIGHTH])
 def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, release, mode):
     machine = lab.add("one")
     script = "echo mine >/tmp/file; trap 'exit 7' TERM; echo started; sleep 3600 & wait"
@@ -407,7 +409,8 @@ def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, insta
             machine.run(*new, "down", "--purge")
 
 
-def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
+@pytest.mark.parametrize("release", [SIXTH, EIGHTH])
+def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install, release):
     def versions():
         """Return every resourceVersion, once the controllers and the scheduler have caught up."""
         deploy(machine, "probe", IMAGE, "")
@@ -423,7 +426,7 @@ def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
     others = ("events", "leases", "nodes", "apiservices", "endpoints")
     machine, samples = lab.add("one"), sample_kinds(ROOT / "tests/conformance/kinds.yaml")
     kinds = [each for each in samples if each.plural not in others]
-    machine.pybernetes("up", "--runtime=fake", bin=install(SIXTH))
+    machine.pybernetes("up", "--runtime=fake", bin=install(release))
     namespaces = [f"n{number}" for number in range(len(kinds))]
     objects = [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": n}} for n in namespaces

@@ -1,14 +1,17 @@
-"""A release's running cluster keeps its built image and its volume, also as a saved archive."""
+"""The images that a release has built outlast an upgrade, as do its volumes and saved archives."""
 
 import json
 
 import pytest
 
 from tests.support.gvisor import AS_NOBODY
-from tests.support.machines.clusters import IMAGE, busybox_archive
+from tests.support.image_layers import busybox
+from tests.support.machines.clusters import IMAGE, RUNTIME, busybox_archive
 from tests.support.rootless_user import rootless_user
 from tests.support.unprivileged import IMITATED
 from tests.support.waiting import until
+
+from .test_upgrade_from_release import EIGHTH, SEVENTH
 
 pytestmark = [
     pytest.mark.invariant,
@@ -16,7 +19,6 @@ pytestmark = [
     pytest.mark.timeout(900),
 ]
 
-RELEASE_0_4_0 = "d19a662b"
 DOCKERFILE = f"""
 FROM {IMAGE}
 WORKDIR /app
@@ -52,9 +54,10 @@ def pod(name, image):
 @pytest.mark.parametrize(
     "mode", ["root", "rootless", pytest.param("traced", marks=pytest.mark.core)]
 )
-def test_a_built_image_and_a_volume_outlast_an_upgrade_and_a_copy(lab, install, mode):
+@pytest.mark.parametrize("release", [SEVENTH, EIGHTH])
+def test_a_built_image_and_a_volume_outlast_an_upgrade_and_a_copy(lab, install, release, mode):
     machine = lab.add("one")
-    old_bin = install(RELEASE_0_4_0)
+    old_bin = install(release)
     with rootless_user() as user:
         prefix = {
             "root": (),
@@ -116,3 +119,21 @@ def test_a_built_image_and_a_volume_outlast_an_upgrade_and_a_copy(lab, install, 
         pybernetes("up", "--from", saved)
         assert_visit("old", visits=2)
         pybernetes("down", "--purge")
+
+
+@pytest.mark.core
+def test_an_image_that_was_built_without_a_cluster_outlasts_an_upgrade(lab, install):
+    machine = lab.add("one")
+    context = machine.directory / "context"
+    context.mkdir()
+    (context / "root.tar").write_bytes(busybox())
+    (context / "Dockerfile").write_text("FROM scratch\nADD root.tar /\nENV PATH=/bin WORD=kept\n")
+    machine.pybernetes("build", "--tag=own:1", context, bin=install(EIGHTH))
+
+    assert "own:1" in machine.pybernetes("images")
+    machine.pybernetes("up", RUNTIME, "--images=always")
+    machine.pybernetes("load", "own:1")
+    machine.kubectl(
+        "run", "own", "--image=own:1", "--restart=Never", "--", "sh", "-c", "echo $WORD"
+    )
+    until(lambda: machine.attempt("kubectl", "logs", "own").stdout, "kept\n")
