@@ -29,6 +29,7 @@ def main(directory: Path, proc_options: str) -> None:
         (directory / name).write_bytes(content)
         mounting.mount(str(directory / name), f"/etc/{name}", flags=mounting.MS.BIND)
     commands = (
+        ("mount", "--rbind", "/sys/fs/cgroup", "/sys/fs/cgroup"),  # each hierarchy is listed twice
         # The kernel accepts the flags of any /proc that is mounted, even of a covered one.
         ("umount", "--lazy", "/proc"),
         ("mount", "-t", "proc", "-o", proc_options, "proc", "/proc"),

@@ -44,16 +44,16 @@ def mount_sys(spec: Spec, *, host_sys: str) -> None:
 
 def mount_cgroups(spec: Spec, host_mounts: Sequence[Mounted]) -> None:
     """Mount the hierarchies of the cgroup version that the host uses."""
-    hierarchies = [
-        mounted
+    # Of several mounts on one path, the last is visible.
+    hierarchies = {
+        mounted.path: mounted
         for mounted in host_mounts
         if mounted.type in ("cgroup", "cgroup2") and mounted.path.startswith(CGROUPS)
-    ]
-    unified = [hierarchy for hierarchy in hierarchies if hierarchy.path == CGROUPS]
+    }
     # A hybrid host's cgroup2 mount is left out, or programs would look for their limits there.
-    version_1 = [hierarchy for hierarchy in hierarchies if hierarchy.type == "cgroup"]
-    if unified:
-        _mount_hierarchy(unified[-1], spec)  # of several mounts on one path, the last is visible
+    version_1 = [hierarchy for hierarchy in hierarchies.values() if hierarchy.type == "cgroup"]
+    if CGROUPS in hierarchies:
+        _mount_hierarchy(hierarchies[CGROUPS], spec)
     elif version_1:
         mount("tmpfs", CGROUPS, "tmpfs", MS.INERT, "mode=755,size=64k")
         for hierarchy in version_1:
