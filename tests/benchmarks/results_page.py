@@ -32,7 +32,6 @@ HEADLINES = {
     r"(?<=Kubernetes takes )[\d.]+(?= s\b)": (FIRST_POD, "theirs"),
     r"(?<=56 pods in )\d+(?= MiB)": (MEMORY, "ours"),
     r"(?<=Kubernetes needs )\d+(?= MiB)": (MEMORY, "theirs"),
-    r"(?<=ready in )[\d.]+(?= s\b)": ("first start, 1 store and 1 node", "ours"),
     r"(?<=back in )[\d.]+(?= s\b)": ("restart of a killed apiserver, 1 store and 1 node", "ours"),
 }
 """Where the README quotes a figure, and its title and side."""
