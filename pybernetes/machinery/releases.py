@@ -91,11 +91,12 @@ class Release:
         return list(self._missing_parts.get(key, ()))
 
     def disables(self, gate: str) -> bool:
-        """Whether a feature is missing from this release.
-
-        `gate` names a feature gate, or a release: `disables("1.37")` is true before 1.37.
-        """
+        """Whether this release lacks a feature gate, or another entry of the table."""
         return self._is_missing_by_name[gate]
+
+    def predates(self, version: str) -> bool:
+        """Whether this release is older than one that the table lists, such as "1.37"."""
+        return self._is_missing_by_name[version]
 
     def serves(self, group: str, plural: str, version: str = "") -> bool:
         """Whether the API has a built-in resource, such as `pods` or `pods/resize`."""

@@ -273,7 +273,7 @@ def _check_advertised_address(config: Config) -> None:
     is_published = config.endpoint_reconciler_type != "none"
     if not address or not is_published:
         return
-    is_before_1_37 = config.release.disables("1.37")
+    is_before_1_37 = config.release.predates("1.37")
     if is_before_1_37:
         return
     if not ipaddress.ip_address(address).is_loopback:

@@ -314,7 +314,7 @@ class Operations:
         options = self.delete_options(body, overrides, media_type)
         dry_run = dry_run or bool(options.get("dryRun"))
         # Kubernetes before 1.37 has no dry run of an unsafe deletion (that of a corrupt object).
-        refuse_dry_run = dry_run and self.resources.release.disables("1.37")
+        refuse_dry_run = dry_run and self.resources.release.predates("1.37")
         if deletion.is_unsafe(options, refuse_dry_run=refuse_dry_run):
             status = await self._unsafe_deletions.delete(
                 target.served, target.namespace, target.name, target.user, dry_run=dry_run

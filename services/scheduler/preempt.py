@@ -231,7 +231,7 @@ class Preemptor:
         self, pod: PodInfo, message: str, preemption: Preemption, profile: Profile
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
-        if not profile.release.disables("1.37"):
+        if not profile.release.predates("1.37"):
             placement = f"found a potential placement for pod on node {preemption.node}"
             message += f" preemption: {placement}, preempting {len(preemption.victims)} victims"
         self.victims.observe(len(preemption.victims))

@@ -150,7 +150,7 @@ def build_operations(base: Foundation, writes: WritePath, identity: Identity) ->
             identity.authenticators,
             identity.authorizers,
             base.clock,
-            need_admission=base.config.strict and base.served.release.disables("1.37"),
+            need_admission=base.config.strict and base.served.release.predates("1.37"),
         ),
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(base.etcd, base.caches, identity.authorizers.check),

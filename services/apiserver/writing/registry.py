@@ -120,7 +120,7 @@ class Registry:
         sent_version = trees.ensure(new, "metadata").pop("resourceVersion", None)
         # Before 1.37, an apply could create an object with a deletionTimestamp.
         is_apply = managed_fields is not None
-        if not (is_apply and self._release.disables("1.37")):
+        if not (is_apply and self._release.predates("1.37")):
             meta.clear_deletion(new)
         request_warnings = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)

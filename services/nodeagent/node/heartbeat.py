@@ -252,7 +252,7 @@ class Heartbeat:
         else:
             check = None
             node = await self._ensure_node()
-            if not self._config.release.disables("1.37"):
+            if not self._config.release.predates("1.37"):
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
                 self.node_ref = Node(metadata=meta)
                 self._evictions.node_ref = self.node_ref

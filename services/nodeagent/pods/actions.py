@@ -188,7 +188,7 @@ class PodActions:
         try:
             await self._create_and_start(pod, step, references, ip)
         except StartError as error:
-            if error.reason == PULL_FAILED and not self.config.release.disables("1.37"):
+            if error.reason == PULL_FAILED and not self.config.release.predates("1.37"):
                 self._container_configs.warn_of_pull_secrets(pod, references)
             raise
 

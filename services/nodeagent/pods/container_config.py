@@ -138,7 +138,7 @@ class ContainerConfigs:
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
         """Return the data of the pod's imagePullSecrets."""
-        if self.config.release.disables("1.37"):  # later releases warn only after a failed pull
+        if self.config.release.predates("1.37"):  # later releases warn only after a failed pull
             self.warn_of_pull_secrets(pod, references)
         names = [secret.name for secret in pod.spec.image_pull_secrets]
         return [env.secret_data(references, name, optional=True) for name in names]

@@ -237,7 +237,7 @@ def check_binding(binding: Json, release: Release = DEFAULT) -> None:
         causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
     if not (node := trees.text_at(binding, "target.name")):
         causes.append(checks.required("target.name"))
-    elif not release.disables("1.37"):
+    elif not release.predates("1.37"):
         causes += checks.named("target.name", node, names.dns1123_subdomain)
         causes += checks.labels("metadata.labels", trees.labels_of(binding))
         causes += checks.annotation_keys("metadata.annotations", trees.annotations_of(binding))
@@ -373,7 +373,7 @@ def _keep_omitted_status_fields(status: Json, old_pod: Json, release: Release) -
         status.setdefault("qosClass", old_qos)
     old_status = trees.dict_at(old_pod, "status")
     _keep_observed_generations(status, old_status)
-    if not release.disables("1.37"):
+    if not release.predates("1.37"):
         for key in _CLAIM_STATUS_KEYS:
             if key not in status:
                 keep(status, old_status, key)

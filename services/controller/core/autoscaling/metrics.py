@@ -239,7 +239,7 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, workload: Work
     if reading.error:
         # Before 1.37, Kubernetes had the separators of this message in the wrong places.
         text = "unable to get metric {} on {} {}/{}: {}"
-        if workload.release.disables("1.37"):
+        if workload.release.predates("1.37"):
             text = "unable to get metric {}: {} on {} {}/{}"
         where = (object_ref.kind, workload.namespace, object_ref.name)
         raise MetricError(text.format(name, *where, reading.error))

@@ -71,7 +71,7 @@ def _is_complete(owner: StatefulSet, status: StatefulSetStatus, release: Release
 
     Kubernetes: `completeRollingUpdate`.
     """
-    if owner.spec.update_strategy.type == "OnDelete" and release.disables("1.37"):
+    if owner.spec.update_strategy.type == "OnDelete" and release.predates("1.37"):
         return False
     counts = (status.replicas, status.ready_replicas, status.updated_replicas)
     desired = len(desired_ordinals(owner))

@@ -72,7 +72,7 @@ def memory_of(kib: Mapping[str, int]) -> Memory:
 
 def capacity_of(machine: Machine, settings: Settings, release: Release = DEFAULT) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
-    if release.disables("1.37"):  # such a release reports whole KiB
+    if release.predates("1.37"):  # such a release reports whole KiB
         disk = f"{machine.disk_bytes // 1024}Ki"
     else:
         disk = quantity.canonical(machine.disk_bytes)

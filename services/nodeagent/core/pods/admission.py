@@ -133,7 +133,7 @@ def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
 
 def _check_security(pod: Pod, host: Host) -> Rejection | None:
     """Reject a pod with a forbidden sysctl, or an unsupported `supplementalGroupsPolicy`."""
-    is_before_1_37 = host.release.disables("1.37")
+    is_before_1_37 = host.release.predates("1.37")
     newly_safe = () if is_before_1_37 else SAFE_SINCE_37
     if message := forbidden_reason(pod, (*host.sysctls, *newly_safe)):
         return Rejection("SysctlForbidden", message)

@@ -109,7 +109,7 @@ def _sandbox_ready(inputs: Inputs, phase: str) -> _State:
     """
     is_over = phase in ("Succeeded", "Failed")
     is_ready = inputs.shown_sandbox is not None and not is_over
-    if is_ready or inputs.release.disables("1.37"):
+    if is_ready or inputs.release.predates("1.37"):
         return _State(is_ready)
     message = "pod sandbox is not ready" if inputs.observed.runs else "no pod sandbox exists"
     return _State(is_true=False, reason="PodSandboxNotReady", message=message)

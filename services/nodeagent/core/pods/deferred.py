@@ -58,7 +58,7 @@ def resize_shortage(
 
 def _excess_over_capacity(pod: Pod, node: admission.Host) -> Shortage | None:
     """Describe a request that exceeds the whole node. From 1.36 on, the API server refuses it."""
-    if node.allocatable is None or not node.release.disables("1.36"):
+    if node.allocatable is None or not node.release.predates("1.36"):
         return None
     requests = requested(pod.spec)
     for name in (MEMORY, CPU):

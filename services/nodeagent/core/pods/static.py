@@ -79,7 +79,7 @@ def _references(pod: Pod, release: Release) -> Iterator[str]:
         for source in volume.projected.sources:
             if source.service_account_token:
                 yield "serviceaccounts (via projected volumes)"
-            if source.cluster_trust_bundle and not release.disables("1.37"):
+            if source.cluster_trust_bundle and not release.predates("1.37"):
                 yield "clustertrustbundles"
-            if source.pod_certificate and not release.disables("1.37"):
+            if source.pod_certificate and not release.predates("1.37"):
                 yield "podcertificates"

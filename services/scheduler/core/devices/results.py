@@ -27,7 +27,7 @@ def build_allocation(
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
     configs = (*_class_configs(allocated), *_claim_configs(claim, allocated))
-    if not release.disables("1.37"):
+    if not release.predates("1.37"):
         configs = tuple(_omit_requests_if_all(config, allocated) for config in configs)
     return AllocationResult(
         devices=DeviceAllocationResult(

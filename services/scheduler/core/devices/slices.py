@@ -58,7 +58,7 @@ class SelectorError:
 
     def text(self, release: Release) -> str:
         """Return the message, which names the device from 1.37 on."""
-        is_before_1_37 = release.disables("1.37")
+        is_before_1_37 = release.predates("1.37")
         if is_before_1_37 or not self.is_runtime_error:
             return f"selector #{self.index}: {self.error}"
         # "no such key:" is cel-go's wording for a missing map entry or field.

@@ -24,7 +24,7 @@ class ImageLocality:
 
     def __init__(self, images: Images, release: Release = DEFAULT) -> None:
         # From Kubernetes 1.37 on, image volumes count like containers in `max_size_of`.
-        self._counts_volumes = not release.disables("1.37")
+        self._counts_volumes = not release.predates("1.37")
         self.images = images
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
