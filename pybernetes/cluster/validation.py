@@ -209,12 +209,14 @@ def _validate_backups(spec: ClusterSpec) -> None:
 def machine_name_problems(name: str) -> list[str]:
     """Return why a machine cannot have a name."""
     too_long = f"must be no more than {MACHINE_NAME_MAX} characters"
-    return [too_long] if len(name) > MACHINE_NAME_MAX else list(names.dns1123_subdomain(name))
+    if len(name) > MACHINE_NAME_MAX:
+        return [too_long]
+    return list(names.dns1123_subdomain_errors(name))
 
 
 def _validate_tls_sans(spec: ClusterSpec) -> None:
     for name in filter(None, spec.tls_sans.split(",")):
-        dns_name_problems = names.dns1123_subdomain(name.removeprefix("*."))
+        dns_name_problems = names.dns1123_subdomain_errors(name.removeprefix("*."))
         if dns_name_problems and not _is_ip(name):
             raise ClusterError(f"--tls-san: Invalid value: {name!r}: must be a DNS name or an IP")
 

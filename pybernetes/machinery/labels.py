@@ -180,7 +180,7 @@ class _Parser:
 
     def _parse_key(self) -> str:
         key = self._take()
-        messages = names.qualified_name(key)
+        messages = names.qualified_name_errors(key)
         if messages:
             raise self._error(f"invalid label key {_quoted(key)}: {'; '.join(messages)}")
         return key
@@ -189,7 +189,7 @@ class _Parser:
         if self._peek() in (_END, ","):
             return ""
         token = self._take()
-        messages = names.label_value(token)
+        messages = names.label_value_errors(token)
         if messages:
             raise self._error(
                 f"invalid label value: {_quoted(token)}: at key: {_quoted(key)}: "

@@ -1,7 +1,8 @@
 """Name validation, and the random suffixes of generateName.
 
-The validators return Kubernetes' error messages; an empty result means valid. Source: Kubernetes
-staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
+The messages are those of Kubernetes.
+
+Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
 """
 
 import re
@@ -76,7 +77,7 @@ Messages = tuple[str, ...]
 
 
 @memoized
-def dns1123_label(value: str) -> Messages:
+def dns1123_label_errors(value: str) -> Messages:
     """Check a DNS label, such as a namespace or container name."""
     messages = _check(
         value, DNS1123_LABEL_LENGTH_MAX, _DNS_LABEL, _DNS_LABEL_RULE, "my-name", "123-abc"
@@ -86,27 +87,27 @@ def dns1123_label(value: str) -> Messages:
     return messages
 
 
-def dns1123_subdomain(value: str) -> Messages:
+def dns1123_subdomain_errors(value: str) -> Messages:
     """Check a DNS subdomain, the name format of most kinds."""
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SUBDOMAIN, _SUBDOMAIN_RULE, "example.com")
 
 
-def search_domain(value: str) -> Messages:
+def search_domain_errors(value: str) -> Messages:
     """Check a DNS search domain: a subdomain that may contain underscores."""
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCH_DOMAIN, _SEARCH_RULE, "example.com")
 
 
-def dns1035_label(value: str) -> Messages:
+def dns1035_label_errors(value: str) -> Messages:
     """Check a label that must start with a letter, as Services once had to."""
     return _check(value, DNS1123_LABEL_LENGTH_MAX, _DNS1035, _DNS1035_RULE, "my-name", "abc-123")
 
 
-def wildcard_dns1123_subdomain(value: str) -> Messages:
+def wildcard_dns1123_subdomain_errors(value: str) -> Messages:
     """Check a host such as `*.example.com`."""
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _WILDCARD, _WILDCARD_RULE, "*.example.com")
 
 
-def path_segment(value: str) -> Messages:
+def path_segment_errors(value: str) -> Messages:
     """Check the name of an RBAC object: anything that can be one segment of a URL's path."""
     if value in (".", ".."):
         return (f"may not be '{value}'",)
@@ -114,7 +115,7 @@ def path_segment(value: str) -> Messages:
 
 
 @memoized
-def qualified_name(value: str) -> Messages:
+def qualified_name_errors(value: str) -> Messages:
     """Check the key of a label or an annotation: `[prefix/]name`."""
     prefix, slash, name = value.rpartition("/")
     if "/" in prefix:
@@ -127,7 +128,7 @@ def qualified_name(value: str) -> Messages:
     if slash and not prefix:
         messages.append("prefix part must be non-empty")
     elif slash:
-        messages += [f"prefix part {message}" for message in dns1123_subdomain(prefix)]
+        messages += [f"prefix part {message}" for message in dns1123_subdomain_errors(prefix)]
     if not name:
         messages.append("name part must be non-empty")
     elif len(name) > _NAME_LENGTH_MAX:
@@ -139,13 +140,13 @@ def qualified_name(value: str) -> Messages:
 
 
 @memoized
-def label_value(value: str) -> Messages:
+def label_value_errors(value: str) -> Messages:
     return _check(
         value, _NAME_LENGTH_MAX, _LABEL_VALUE, _LABEL_VALUE_RULE, "MyValue", "my_value", "12345"
     )
 
 
-def config_key(value: str) -> Messages:
+def config_key_errors(value: str) -> Messages:
     """Check a key of a ConfigMap's or a Secret's data, which becomes a file's name."""
     if _compiled(_USUAL_CONFIG_KEY).fullmatch(value):  # the fast path
         return ()
@@ -166,7 +167,7 @@ def config_key(value: str) -> Messages:
 
 
 @memoized
-def legacy_env_var_name(value: str) -> Messages:
+def legacy_env_var_name_errors(value: str) -> Messages:
     """Check the name of an environment variable as Kubernetes did before 1.32."""
     if value == "." or value.startswith(".."):
         return ("must not be '.' or start with '..'",)
@@ -175,7 +176,7 @@ def legacy_env_var_name(value: str) -> Messages:
     return _check(value, len(value), _LEGACY_ENV, _LEGACY_ENV_RULE, *examples)
 
 
-def env_var_name(value: str) -> Messages:
+def env_var_name_errors(value: str) -> Messages:
     """Check the name of an environment variable."""
     if not value:
         return ("environment variable name must be non-empty",)
@@ -185,14 +186,14 @@ def env_var_name(value: str) -> Messages:
 
 
 @memoized
-def http_header_name(value: str) -> Messages:
+def http_header_name_errors(value: str) -> Messages:
     if re.fullmatch(_HTTP_HEADER, value):
         return ()
     rule = "a valid HTTP header must consist of alphanumeric characters or '-'"
     return (_regex_error(rule, _HTTP_HEADER, "X-Header-Name"),)
 
 
-def c_identifier(value: str) -> Messages:
+def c_identifier_errors(value: str) -> Messages:
     if re.fullmatch(_C_IDENTIFIER, value):
         return ()
     rule = (
@@ -202,7 +203,7 @@ def c_identifier(value: str) -> Messages:
     return (_regex_error(rule, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName"),)
 
 
-def condition_reason(value: str) -> Messages:
+def condition_reason_errors(value: str) -> Messages:
     """Check a condition's reason: one word, CamelCase by convention."""
     if re.fullmatch(_REASON, value):
         return ()
@@ -215,7 +216,7 @@ def condition_reason(value: str) -> Messages:
 
 
 @memoized
-def port_name(value: str) -> Messages:
+def port_name_errors(value: str) -> Messages:
     """Check an IANA service name: the name of a container's port."""
     messages = []
     if len(value) > _PORT_NAME_LENGTH_MAX:
@@ -231,7 +232,7 @@ def port_name(value: str) -> Messages:
     return tuple(messages)
 
 
-def port_number(value: int) -> Messages:
+def port_number_errors(value: int) -> Messages:
     return () if 1 <= value <= PORT_MAX else ("must be between 1 and 65535, inclusive",)
 
 

@@ -142,10 +142,9 @@ class ResourceCheck:
 
 
 def _service_account(authorizer: Authorizer, namespace: str, name: str) -> Authorizer:
-    # Each validator returns its error messages, so a true result means an invalid name.
-    if names.dns1123_subdomain(name):
+    if names.dns1123_subdomain_errors(name):
         raise EvaluationError("Invalid service account name")
-    if names.dns1123_label(namespace):
+    if names.dns1123_label_errors(namespace):
         raise EvaluationError("Invalid service account namespace")
     return Authorizer(authorizer.decide, (namespace, name))
 

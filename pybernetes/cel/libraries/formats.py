@@ -114,14 +114,14 @@ def _is_datetime(text: str) -> bool:
 
 
 _RULES: Final[dict[str, tuple[int, Callable[[str], Sequence[str]]]]] = {
-    "dns1123Label": (30, names.dns1123_label),
-    "dns1123Subdomain": (60, names.dns1123_subdomain),
-    "dns1035Label": (30, names.dns1035_label),
-    "qualifiedName": (60, names.qualified_name),
-    "dns1123LabelPrefix": (30, _prefix_check(names.dns1123_label)),
-    "dns1123SubdomainPrefix": (60, _prefix_check(names.dns1123_subdomain)),
-    "dns1035LabelPrefix": (30, _prefix_check(names.dns1035_label)),
-    "labelValue": (40, names.label_value),
+    "dns1123Label": (30, names.dns1123_label_errors),
+    "dns1123Subdomain": (60, names.dns1123_subdomain_errors),
+    "dns1035Label": (30, names.dns1035_label_errors),
+    "qualifiedName": (60, names.qualified_name_errors),
+    "dns1123LabelPrefix": (30, _prefix_check(names.dns1123_label_errors)),
+    "dns1123SubdomainPrefix": (60, _prefix_check(names.dns1123_subdomain_errors)),
+    "dns1035LabelPrefix": (30, _prefix_check(names.dns1035_label_errors)),
+    "labelValue": (40, names.label_value_errors),
     "uri": (1103, _check_uri),
     "uuid": (70, _check_that(_UUID.fullmatch, "does not match the UUID format")),
     "byte": (84, _check_that(_BASE64.fullmatch, "invalid base64")),

@@ -52,7 +52,7 @@ class Scope(Nothing, frozen=True, kw_only=True):
     namespace: Text = ""
 
     def __post_init__(self) -> None:
-        if self.namespace and (problems := names.dns1123_label(self.namespace)):
+        if self.namespace and (problems := names.dns1123_label_errors(self.namespace)):
             raise ValueError(f'namespace: Invalid value: "{self.namespace}": {problems[0]}')
 
 
@@ -76,7 +76,7 @@ class _Object(Scope, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        if problems := names.path_segment(self.name):
+        if problems := names.path_segment_errors(self.name):
             raise ValueError(f'name: Invalid value: "{self.name}": {problems[0]}')
 
 

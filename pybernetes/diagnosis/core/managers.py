@@ -161,7 +161,7 @@ def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
         group, _, _ = owner.api_version.rpartition("/")
         ref = Ref(singular_name(owner.kind, group), owner.kind, managed.namespace, owner.name)
     # An invalid name must not get into a command, where kubectl could parse it as an option.
-    name_errors = names.dns1123_subdomain(ref.resource)
+    name_errors = names.dns1123_subdomain_errors(ref.resource)
     return Manager(ref.title, managed=managed, ref=None if name_errors else ref)
 
 

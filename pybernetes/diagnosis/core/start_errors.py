@@ -128,7 +128,7 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
         )
         advice = f"Correct the reference, or create the {source.kind} with your values"
         next_steps = steps.kubectl_create(advice, source.namespace, *create_args, name, *values)
-        name_errors = names.dns1123_subdomain(name)
+        name_errors = names.dns1123_subdomain_errors(name)
         if name_errors:  # kubectl could parse the name as an option
             next_steps = steps.advise("Correct the reference, which is not a valid name")
     chain = (Ref.of(pod), source)

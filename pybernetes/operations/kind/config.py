@@ -152,7 +152,7 @@ def parse(text: bytes) -> Cluster:
         raise ValueError(f"containerdConfigPatches: {error}") from error
     for index in range(len(cluster.nodes)):
         for key, value in labels(cluster, index).items():
-            if problems := (*names.qualified_name(key), *names.label_value(value)):
+            if problems := (*names.qualified_name_errors(key), *names.label_value_errors(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
     # Subnets that a kubeadm patch sets override those of `networking`.
     values = kubeadm_settings(cluster, api_server_node(cluster)).values

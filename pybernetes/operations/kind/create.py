@@ -19,7 +19,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.names import dns1123_subdomain
+from pybernetes.machinery.names import dns1123_subdomain_errors
 from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
@@ -178,7 +178,7 @@ def _patched_fields(
         for text in dict.fromkeys(warnings):
             warn(f"kubeadmConfigPatches: {text}")
     if domain := fields.get("cluster_domain"):
-        if problems := dns1123_subdomain(domain):
+        if problems := dns1123_subdomain_errors(domain):
             raise ValueError(f"networking.dnsDomain: {domain}: {problems[0]}")
         fields["environment"].setdefault(
             ISSUER_VARIABLE, f"https://kubernetes.default.svc.{domain}"

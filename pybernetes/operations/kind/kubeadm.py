@@ -236,7 +236,7 @@ def taint(path: str, tree: Any) -> str:
     match tree:
         case {"key": str(key), "effect": effect} if effect in TAINT_EFFECTS:
             value = _as_strings(path, tree.get("value") or "")[-1]
-            if problems := (*names.qualified_name(key), *names.label_value(value)):
+            if problems := (*names.qualified_name_errors(key), *names.label_value_errors(value)):
                 raise ValueError(f"{path}: {key}={value}: {'; '.join(problems)}")
             return f"{key}={value}:{effect}" if value else f"{key}:{effect}"
     raise ValueError(f"{path}: each item must have a key and an effect: {', '.join(TAINT_EFFECTS)}")

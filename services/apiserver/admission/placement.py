@@ -141,9 +141,9 @@ def selector_of(text: str) -> dict[str, str]:
         if len(pair) != 2:
             raise Unexplained(f"invalid selector: [{' '.join(pair)}]")
         key, value = (side.strip() for side in pair)
-        if problems := names.qualified_name(key):
+        if problems := names.qualified_name_errors(key):
             raise Unexplained(f'<nil>: Invalid value: "{key}": {"; ".join(problems)}')
-        if problems := names.label_value(value):
+        if problems := names.label_value_errors(value):
             raise Unexplained(f'{key}: Invalid value: "{value}": {"; ".join(problems)}')
         selector[key] = value
     return selector

@@ -188,7 +188,7 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
             yield checks.required("metadata.namespace")
         else:
             yield from checks.named(
-                "metadata.namespace", metadata["namespace"], names.dns1123_label
+                "metadata.namespace", metadata["namespace"], names.dns1123_label_errors
             )
     elif metadata.get("namespace"):
         yield checks.forbidden("metadata.namespace", "not allowed on this type")
@@ -296,7 +296,7 @@ def _validate_finalizers(finalizers: list[str], *, needs_path: bool) -> Causes:
     With `needs_path`, custom ones must look like `example.com/name`.
     """
     for index, finalizer in enumerate(finalizers):
-        yield from checks.named("metadata.finalizers", finalizer, names.qualified_name)
+        yield from checks.named("metadata.finalizers", finalizer, names.qualified_name_errors)
         if needs_path:
             yield from checks.named(f"metadata.finalizers[{index}]", finalizer, checks.finalizer)
     if "orphan" in finalizers and "foregroundDeletion" in finalizers:

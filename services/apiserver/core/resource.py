@@ -124,7 +124,7 @@ class Strategy:
 
     The result can therefore be cached, as a template for further creates.
     """
-    name_rule = staticmethod(names.dns1123_subdomain)
+    name_rule = staticmethod(names.dns1123_subdomain_errors)
     """Returns the validation errors of a name."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(

@@ -80,7 +80,7 @@ class TemplateCache:
         if not given_name:
             prefix = trees.text_at(body.tree, "metadata.generateName")
             name = names.generated(prefix, self._ids.suffix(names.GENERATED_SUFFIX_LENGTH))
-            name_errors = names.dns1123_label(name)
+            name_errors = names.dns1123_label_errors(name)
             if name_errors:
                 return None
         resource = served.resource

@@ -48,7 +48,7 @@ def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
 
 def _domain(path: str, domain: str, cluster_domain: str) -> bytes:
     name = domain.removesuffix(".").lower()
-    if errors := names.dns1123_subdomain(name):
+    if errors := names.dns1123_subdomain_errors(name):
         raise ValueError(f"{path}: {errors[0]}")
     if f".{name}".endswith(f".{cluster_domain}"):
         raise ValueError(f"{path}: must be outside the cluster domain {cluster_domain}")

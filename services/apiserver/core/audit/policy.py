@@ -207,7 +207,7 @@ def _validate_urls(rule: Json, path: str) -> Iterator[Cause]:
 def _validate_resources(rule: Json, path: str) -> Iterator[Cause]:
     for entry in trees.list_at(rule, "resources"):
         group = trees.text_at(entry, "group")
-        if group not in ("", "*") and (messages := list(names.dns1123_subdomain(group))):
+        if group not in ("", "*") and (messages := list(names.dns1123_subdomain_errors(group))):
             yield checks.invalid(f"{path}.resources.group", group, ",".join(messages))
         if (resource_names := entry.get("resourceNames")) and not entry.get("resources"):
             message = "using resourceNames requires at least one resource"

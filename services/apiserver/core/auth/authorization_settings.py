@@ -120,7 +120,7 @@ def _validate_name(path: str, name: str, seen_names: set[str]) -> Iterator[Cause
         yield checks.required(path)
     elif name in seen_names:
         yield checks.duplicate(path, name)
-    elif faults := list(names.dns1123_subdomain(name)):
+    elif faults := list(names.dns1123_subdomain_errors(name)):
         yield checks.invalid(path, name, f"authorizer name is invalid: {', '.join(faults)}")
 
 

@@ -95,7 +95,7 @@ def modes(
 def node_of(user: str) -> str:
     """Return the node name of a `system:node:` user, or "" for other users."""
     name = user.removeprefix(NODE_PREFIX)
-    is_node = user.startswith(NODE_PREFIX) and not list(names.dns1123_subdomain(name))
+    is_node = user.startswith(NODE_PREFIX) and not list(names.dns1123_subdomain_errors(name))
     return name if is_node else ""
 
 

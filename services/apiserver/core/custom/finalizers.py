@@ -21,7 +21,7 @@ def warnings(new: Json, old: Json | None = None) -> list[str]:
     old_finalizers = trees.list_at(old, _FIELD)
     messages = []
     for name in sorted(set(trees.list_at(new, _FIELD)).difference(old_finalizers)):
-        syntax_errors = names.qualified_name(name)
+        syntax_errors = names.qualified_name_errors(name)
         messages += [f'{_FIELD}: "{name}": {error}' for error in syntax_errors]
         if "/" not in name and name not in STANDARD_FINALIZERS:
             path_hint = " including a path (/)" if "." in name else ""

@@ -34,7 +34,7 @@ class _Embedded(Strategy):
     """The strategy for embedded resources: a name may be any valid URL path segment."""
 
     allows_unqualified_finalizers = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
 
 
 _EMBEDDED_STRATEGY: Final = _Embedded()
@@ -153,7 +153,7 @@ def _api_version_error(version: str) -> str:
 
 
 def _kind_error(kind: str) -> str:
-    errors = names.dns1035_label(kind.lower())
+    errors = names.dns1035_label_errors(kind.lower())
     detail = "may have mixed case, but should otherwise match: "
     return detail + ",".join(errors) if errors else ""
 

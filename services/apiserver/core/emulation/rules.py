@@ -31,7 +31,9 @@ def _validate_variable_names(spec: Json, path: str) -> Causes:
         for key, member in (("env", "name"), ("envFrom", "prefix")):
             for field, item in trees.indexed(container, key, f"{item_path}."):
                 if name := item.get(member):
-                    yield from checks.named(f"{field}.{member}", name, names.legacy_env_var_name)
+                    yield from checks.named(
+                        f"{field}.{member}", name, names.legacy_env_var_name_errors
+                    )
 
 
 def _forbid_zero_sleep(spec: Json, path: str) -> Causes:
@@ -48,7 +50,7 @@ def _forbid_zero_sleep(spec: Json, path: str) -> Causes:
 
 def _validate_search_domains(config: Json, path: str) -> Causes:
     for field, domain in trees.indexed(config, "searches", f"{path}."):
-        yield from checks.named(field, domain.removesuffix("."), names.dns1123_subdomain)
+        yield from checks.named(field, domain.removesuffix("."), names.dns1123_subdomain_errors)
 
 
 def _validate_restart_policies(spec: Json, path: str) -> Causes:
@@ -86,7 +88,7 @@ def _dns1035_rule(key: str) -> Rule:
 
     def rule(part: Json, path: str) -> Causes:
         if name := trees.text_at(part, key):
-            yield from checks.named(f"{path}.{key}".lstrip("."), name, names.dns1035_label)
+            yield from checks.named(f"{path}.{key}".lstrip("."), name, names.dns1035_label_errors)
 
     return rule
 

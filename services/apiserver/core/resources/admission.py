@@ -93,7 +93,7 @@ def _validate_webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
 def _validate_name(path: str, name: str) -> Causes:
     if not name:
         yield checks.required(path)
-    elif messages := names.dns1123_subdomain(name):
+    elif messages := names.dns1123_subdomain_errors(name):
         yield checks.invalid(path, name, ",".join(messages))
     elif len(name.split(".")) < NAME_LABELS_MIN:
         detail = "should be a domain with at least three segments separated by dots"

@@ -238,15 +238,15 @@ def _validate_param_kind(path: str, param_kind: Json) -> Causes:
         detail = f"unexpected GroupVersion string: {api_version}"
         yield checks.invalid(field, api_version, detail)
     else:
-        if group and (messages := names.dns1123_subdomain(group)):
+        if group and (messages := names.dns1123_subdomain_errors(group)):
             yield checks.invalid(field, group, ",".join(messages))
         if not version:
             yield checks.invalid(field, api_version, "version must be specified")
-        elif messages := names.dns1035_label(version):
+        elif messages := names.dns1035_label_errors(version):
             yield checks.invalid(field, version, ",".join(messages))
     if not kind:
         yield checks.required(f"{path}.kind")
-    elif messages := names.dns1035_label(kind.lower()):
+    elif messages := names.dns1035_label_errors(kind.lower()):
         detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
         yield checks.invalid(f"{path}.kind", kind, detail)
 
@@ -292,7 +292,7 @@ def _validate_audit_annotation(
     untrimmed_expression = annotation.get("valueExpression") or ""
     expression = untrimmed_expression.strip()
     if policy_name:
-        yield from checks.named(f"{path}.key", f"{policy_name}/{key}", names.qualified_name)
+        yield from checks.named(f"{path}.key", f"{policy_name}/{key}", names.qualified_name_errors)
     else:
         yield checks.invalid(f"{path}.key", key, "requires metadata.name be non-empty")
     field = f"{path}.valueExpression"
@@ -332,7 +332,7 @@ def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Cause
 def _validate_common_binding_fields(obj: Json) -> Causes:
     policy_name = trees.text_at(obj, "spec.policyName")
     param_ref = trees.at(obj, "spec.paramRef")
-    yield from checks.required_name("spec.policyName", policy_name, names.dns1123_subdomain)
+    yield from checks.required_name("spec.policyName", policy_name, names.dns1123_subdomain_errors)
     if param_ref is not None:
         yield from _validate_param_ref("spec.paramRef", param_ref)
     match_resources = trees.at(obj, "spec.matchResources")
@@ -346,7 +346,7 @@ def _validate_param_ref(path: str, param_ref: Json) -> Causes:
     has_both = bool(name) and selector is not None
     detail = "name and selector are mutually exclusive"
     if name:
-        yield from checks.named(f"{path}.name", name, names.path_segment)
+        yield from checks.named(f"{path}.name", name, names.path_segment_errors)
     if has_both:
         yield checks.forbidden(f"{path}.name", detail)
     yield from checks.label_selector(f"{path}.selector", selector)

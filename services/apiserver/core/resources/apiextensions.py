@@ -237,7 +237,7 @@ def _reject_preserve_unknown_fields(spec: Json) -> Causes:
 def _validate_group(group: str) -> Causes:
     if not group:
         yield checks.required("spec.group")
-    elif messages := names.dns1123_subdomain(group):
+    elif messages := names.dns1123_subdomain_errors(group):
         yield checks.invalid("spec.group", group, ",".join(messages))
     elif "." not in group:
         yield checks.invalid("spec.group", group, "should be a domain with at least one dot")
@@ -249,7 +249,7 @@ def _validate_names(path: str, crd_names: Json) -> Causes:
             yield from _validate_dns_label(f"{path}.{key}", crd_names[key])
     for key in ("kind", "listKind"):
         value = crd_names.get(key) or ""
-        if value and (messages := names.dns1035_label(value.lower())):
+        if value and (messages := names.dns1035_label_errors(value.lower())):
             detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
             yield checks.invalid(f"{path}.{key}", value, detail)
     for value_path, value in trees.indexed(crd_names, "shortNames", base=f"{path}."):
@@ -262,7 +262,7 @@ def _validate_names(path: str, crd_names: Json) -> Causes:
 
 
 def _validate_dns_label(field: str, value: str) -> Causes:
-    if messages := names.dns1035_label(value):
+    if messages := names.dns1035_label_errors(value):
         yield checks.invalid(field, value, ",".join(messages))
 
 

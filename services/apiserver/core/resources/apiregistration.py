@@ -48,7 +48,7 @@ class ApiServices(Strategy):
     has_status = True
     status_preserves = ("labels", "annotations", "finalizers", "ownerReferences")
     needs_resource_version = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     columns = (
         cols.NAME,
         cols.computed("Service", _service_cell, "The Service that serves the API, or Local."),
@@ -74,7 +74,7 @@ class ApiServices(Strategy):
         for field in ("metadata.generateName", "metadata.name"):
             name = trees.text_at(obj, field)
             # A name that is not a valid path segment is already reported through `name_rule`.
-            if name and name != expected and not names.path_segment(name):
+            if name and name != expected and not names.path_segment_errors(name):
                 detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
                 yield checks.invalid(field, name, detail)
 
@@ -84,11 +84,11 @@ class ApiServices(Strategy):
         version = spec.get("version") or ""
         group = spec.get("group") or ""
         if group:
-            yield from checks.named("spec.group", group, names.dns1123_subdomain)
+            yield from checks.named("spec.group", group, names.dns1123_subdomain_errors)
         elif version != "v1":
             detail = "only v1 may have an empty group and it better be legacy kube"
             yield checks.required("spec.group", detail)
-        yield from checks.named("spec.version", version, names.dns1035_label)
+        yield from checks.named("spec.version", version, names.dns1035_label_errors)
         yield from _validate_priority("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
         yield from _validate_priority("versionPriority", spec, VERSION_PRIORITY_MAX)
         ca_bundle = spec.get("caBundle")
@@ -107,7 +107,7 @@ class ApiServices(Strategy):
             if not service.get(key):
                 yield checks.required(f"spec.service.{key}")
         port = service.get("port") or 0
-        for message in names.port_number(port):
+        for message in names.port_number_errors(port):
             yield checks.invalid("spec.service.port", port, f"port is not valid: {message}")
         if skips_verify and ca_bundle:
             detail = "may not be true if caBundle is present"

@@ -148,7 +148,9 @@ def _validate_scale_target_group(autoscaler: Json) -> Causes:
 
 def _validate_reference(reference: Json, field: str) -> Causes:
     for key in ("kind", "name"):
-        yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
+        yield from checks.required_name(
+            f"{field}.{key}", reference.get(key), names.path_segment_errors
+        )
     api_version = reference.get("apiVersion") or ""
     if api_version.count("/") > 1:
         detail = f"unexpected GroupVersion string: {api_version}"
@@ -189,7 +191,7 @@ def _validate_source(source_key: str, source: Json, field: str) -> Causes:
         if not name:
             yield checks.required(name_field, "must specify a metric name")
         else:
-            yield from checks.named(name_field, name, names.path_segment)
+            yield from checks.named(name_field, name, names.path_segment_errors)
     else:
         yield from _validate_resource_source(source_key, source, field)
     target = trees.dict_at(source, "target")
@@ -235,7 +237,9 @@ def _validate_resource_source(source_key: str, source: Json, field: str) -> Caus
     if is_container_metric and not source.get("container"):
         yield checks.required(f"{field}.container", "must specify a container")
     elif is_container_metric:
-        yield from checks.named(f"{field}.container", source["container"], names.dns1123_label)
+        yield from checks.named(
+            f"{field}.container", source["container"], names.dns1123_label_errors
+        )
 
 
 def _validate_metric_target(target: Json, field: str) -> Causes:

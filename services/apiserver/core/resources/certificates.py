@@ -73,7 +73,7 @@ class CertificateSigningRequests(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     field_paths: ClassVar[Mapping[str, str]] = {
         path: path for path in ("metadata.name", "spec.signerName")
     }

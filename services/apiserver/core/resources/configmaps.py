@@ -126,7 +126,7 @@ class Secrets(Strategy):
 
 def _validate_keys(field: str, data: Iterable[str]) -> Causes:
     for key in data:
-        for message in names.config_key(key):
+        for message in names.config_key_errors(key):
             yield checks.invalid(f"{field}[{key}]", key, message)
 
 

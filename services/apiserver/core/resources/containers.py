@@ -183,7 +183,9 @@ def _container_names(spec: Json, list_name: str) -> set[str]:
 
 
 def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
-    yield from checks.required_name(f"{field}.name", container.get("name"), names.dns1123_label)
+    yield from checks.required_name(
+        f"{field}.name", container.get("name"), names.dns1123_label_errors
+    )
     if not container.get("image"):
         yield checks.required(f"{field}.image")
     yield from checks.one_of(
@@ -229,7 +231,7 @@ def _validate_ports(container: Json, field: str) -> Causes:
     for port_field, port in trees.indexed(container, "ports", base=f"{field}."):
         name = port.get("name") or ""
         if name:
-            if problems := names.port_name(name):
+            if problems := names.port_name_errors(name):
                 for problem in problems:
                     yield checks.invalid(f"{port_field}.name", name, problem)
             elif name in seen_names:

@@ -65,10 +65,12 @@ class VolumeAttachments(Strategy):
             )
         elif inline_spec is not None:
             yield from validate_inline_spec(inline_spec, "spec.source.inlineVolumeSpec")
-        yield from checks.named("spec.nodeName", spec.get("nodeName"), names.dns1123_subdomain)
+        yield from checks.named(
+            "spec.nodeName", spec.get("nodeName"), names.dns1123_subdomain_errors
+        )
         if pv_name is not None:
             field = "spec.source.persistentVolumeName"
-            yield from checks.named(field, pv_name, names.dns1123_subdomain)
+            yield from checks.named(field, pv_name, names.dns1123_subdomain_errors)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable; status metadata and error messages are limited in size."""
@@ -226,7 +228,7 @@ class CsiNodes(Strategy):
                     yield checks.required(path)
                 if key in topology_keys[:index]:
                     yield checks.duplicate(path, key)
-                yield from checks.named(path, key, names.qualified_name)
+                yield from checks.named(path, key, names.qualified_name_errors)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing driver entries are immutable, except for `allocatable`."""
@@ -259,7 +261,7 @@ class CsiStorageCapacities(Strategy):
         """Validate nodeTopology, storageClassName and capacity."""
         yield from checks.label_selector("nodeTopology", obj.get("nodeTopology"))
         yield from checks.named(
-            "storageClassName", obj.get("storageClassName"), names.dns1123_subdomain
+            "storageClassName", obj.get("storageClassName"), names.dns1123_subdomain_errors
         )
         capacity = obj.get("capacity")
         if capacity is not None and quantity.parse(capacity) < 0:

@@ -58,7 +58,7 @@ class DeviceTaintRules(Strategy):
         if (pool := selector.get("pool")) is not None:
             yield from device_rules.validate_pool_name(f"{_SELECTOR}.pool", pool)
         if (device := selector.get("device")) is not None:
-            yield from checks.named(f"{_SELECTOR}.device", device, names.dns1123_label)
+            yield from checks.named(f"{_SELECTOR}.device", device, names.dns1123_label_errors)
         yield from device_rules.validate_taint(_TAINT, trees.dict_at(obj, _TAINT))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:

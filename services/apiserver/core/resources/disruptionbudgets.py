@@ -27,7 +27,7 @@ class PodDisruptionBudgets(Strategy):
     has_status = True
     has_generation = True
     needs_resource_version = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     columns = (
         cols.NAME,
         cols.computed(

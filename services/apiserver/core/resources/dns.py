@@ -48,7 +48,9 @@ def validate_dns(spec: Json, field: str) -> Causes:
         yield checks.invalid(f"{field}.searches", searches, detail + "the search list")
     for search_field, search in trees.indexed(config, "searches", base=f"{field}."):
         if search != ".":
-            yield from checks.named(search_field, search.removesuffix("."), names.search_domain)
+            yield from checks.named(
+                search_field, search.removesuffix("."), names.search_domain_errors
+            )
     for option_field, option in trees.indexed(config, "options", base=f"{field}."):
         if not option.get("name"):
             yield checks.required(option_field, "must not be empty")
@@ -65,7 +67,7 @@ def validate_hostname_override(spec: Json, field: str) -> Causes:
             yield checks.forbidden(field, f"may not be specified when {key} is true")
     if len(name) > _HOSTNAME_LENGTH_MAX:
         yield checks.too_long(field, _HOSTNAME_LENGTH_MAX)
-    yield from checks.named(field, name, names.dns1123_subdomain)
+    yield from checks.named(field, name, names.dns1123_subdomain_errors)
 
 
 def validate_aliases(spec: Json, field: str) -> Causes:
@@ -73,4 +75,4 @@ def validate_aliases(spec: Json, field: str) -> Causes:
     for alias_field, alias in trees.indexed(spec, "hostAliases", base=f"{field}."):
         yield from ips.address(f"{alias_field}.ip", alias.get("ip") or "")
         for name_field, name in trees.indexed(alias, "hostnames", base=f"{alias_field}."):
-            yield from checks.named(name_field, name, names.dns1123_subdomain)
+            yield from checks.named(name_field, name, names.dns1123_subdomain_errors)

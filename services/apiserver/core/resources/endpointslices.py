@@ -116,7 +116,7 @@ def _validate_slice_ports(endpoint_slice: Json) -> Causes:
     for path, port in trees.indexed(endpoint_slice, "ports"):
         name = port.get("name") or ""
         if name:
-            yield from checks.named(f"{path}.name", name, names.dns1123_label)
+            yield from checks.named(f"{path}.name", name, names.dns1123_label_errors)
         if name in seen_names:
             yield checks.duplicate(f"{path}.name", name)
         seen_names.add(name)
@@ -126,7 +126,9 @@ def _validate_slice_ports(endpoint_slice: Json) -> Causes:
 
 def _validate_app_protocol(path: str, port: Json) -> Causes:
     if port.get("appProtocol") is not None:
-        yield from checks.named(f"{path}.appProtocol", port["appProtocol"], names.qualified_name)
+        yield from checks.named(
+            f"{path}.appProtocol", port["appProtocol"], names.qualified_name_errors
+        )
 
 
 def _validate_slice_endpoint(path: str, endpoint: Json, address_type: str) -> Causes:
@@ -139,14 +141,21 @@ def _validate_slice_endpoint(path: str, endpoint: Json, address_type: str) -> Ca
     for index, address in enumerate(addresses):
         yield from _validate_slice_address(addresses_path, index, address, address_type)
     if endpoint.get("nodeName") is not None:
-        yield from checks.named(f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain)
+        yield from checks.named(
+            f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain_errors
+        )
     yield from checks.labels(
         f"{path}.{_DEPRECATED_TOPOLOGY}", trees.dict_at(endpoint, _DEPRECATED_TOPOLOGY)
     )
     if endpoint.get("hostname") is not None:
-        yield from checks.named(f"{path}.hostname", endpoint["hostname"], names.dns1123_label)
+        yield from checks.named(
+            f"{path}.hostname", endpoint["hostname"], names.dns1123_label_errors
+        )
     hints = trees.dict_at(endpoint, "hints")
-    for key, name_rule in (("forZones", names.label_value), ("forNodes", names.dns1123_subdomain)):
+    for key, name_rule in (
+        ("forZones", names.label_value_errors),
+        ("forNodes", names.dns1123_subdomain_errors),
+    ):
         entries = trees.list_at(hints, key)
         if len(entries) > HINTS_MAX:
             yield checks.too_many(f"{path}.hints.{key}", len(entries), HINTS_MAX)
@@ -185,14 +194,14 @@ def _validate_fqdn(path: str, name: str) -> Causes:
         yield checks.required(path)
         return
     name = name.removesuffix(".")
-    if messages := names.dns1123_subdomain(name):
+    if messages := names.dns1123_subdomain_errors(name):
         yield checks.invalid(path, name, ",".join(messages))
     elif "." not in name:
         detail = "should be a domain with at least two segments separated by dots"
         yield checks.invalid(path, name, detail)
     else:
         for label in name.split("."):
-            if messages := names.dns1123_label(label):
+            if messages := names.dns1123_label_errors(label):
                 yield checks.invalid(path, label, ",".join(messages))
                 return
 
@@ -242,7 +251,9 @@ class Endpoints(Strategy):
             for port_path, port in trees.indexed(subset, "ports", base=f"{subset_path}."):
                 if port.get("name") or not is_single_port:
                     name = port.get("name")
-                    yield from checks.required_name(f"{port_path}.name", name, names.dns1123_label)
+                    yield from checks.required_name(
+                        f"{port_path}.name", name, names.dns1123_label_errors
+                    )
                 yield from checks.port(f"{port_path}.port", port.get("port") or 0)
                 protocol_path = f"{port_path}.protocol"
                 yield from checks.required_one_of(protocol_path, port.get("protocol"), PROTOCOLS)
@@ -253,7 +264,9 @@ def _validate_subset_address(path: str, address: Json) -> Causes:
     ip = address.get("ip") or ""
     yield from ips.address(f"{path}.ip", ip)
     if address.get("hostname"):
-        yield from checks.named(f"{path}.hostname", address["hostname"], names.dns1123_label)
+        yield from checks.named(f"{path}.hostname", address["hostname"], names.dns1123_label_errors)
     if address.get("nodeName") is not None:
-        yield from checks.named(f"{path}.nodeName", address["nodeName"], names.dns1123_subdomain)
+        yield from checks.named(
+            f"{path}.nodeName", address["nodeName"], names.dns1123_subdomain_errors
+        )
     yield from ips.reachable(f"{path}.ip", ip, loopback=True)

@@ -71,9 +71,11 @@ def validate_environment(container: Json, field: str) -> Causes:
     for index, variable in enumerate(trees.list_at(container, "env")):
         name = variable.get("name") or ""
         source = variable.get("valueFrom")
-        name_errors = names.env_var_name(name)
+        name_errors = names.env_var_name_errors(name)
         if name_errors:  # checked first, to save building the field path for a valid name
-            yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
+            yield from checks.required_name(
+                f"{field}.env[{index}].name", name, names.env_var_name_errors
+            )
         if source is not None:
             value_from_field = f"{field}.env[{index}].valueFrom"
             yield from _validate_value_from(source, value_from_field)
@@ -123,7 +125,7 @@ def validate_field_reference(
         yield checks.invalid(f"{field}.fieldPath", pod_field, detail)
     elif subscript is not None:
         key = subscript.lower() if map_name == "metadata.annotations" else subscript
-        yield from checks.named(field, key, names.qualified_name)
+        yield from checks.named(field, key, names.qualified_name_errors)
     else:
         if pod_field == "spec.host":  # an old alias
             pod_field = "spec.nodeName"
@@ -183,18 +185,20 @@ def _validate_value_from(value_from: Json, field: str) -> Causes:
     for kind in ("configMapKeyRef", "secretKeyRef"):
         if (source_ref := value_from.get(kind)) is not None:
             name = source_ref.get("name") or ""
-            yield from checks.named(f"{field}.{kind}.name", name, names.dns1123_subdomain)
+            yield from checks.named(f"{field}.{kind}.name", name, names.dns1123_subdomain_errors)
             yield from checks.required_name(
-                f"{field}.{kind}.key", source_ref.get("key"), names.config_key
+                f"{field}.{kind}.key", source_ref.get("key"), names.config_key_errors
             )
     if (source_ref := value_from.get("fileKeyRef")) is not None:
         yield from _validate_file_key_ref(source_ref, f"{field}.fileKeyRef")
 
 
 def _validate_file_key_ref(file_key_ref: Json, field: str) -> Causes:
-    yield from checks.required_name(f"{field}.key", file_key_ref.get("key"), names.env_var_name)
+    yield from checks.required_name(
+        f"{field}.key", file_key_ref.get("key"), names.env_var_name_errors
+    )
     volume_name = file_key_ref.get("volumeName")
-    yield from checks.required_name(f"{field}.volumeName", volume_name, names.dns1123_label)
+    yield from checks.required_name(f"{field}.volumeName", volume_name, names.dns1123_label_errors)
     file_path = file_key_ref.get("path") or ""
     if not file_path:
         yield checks.required(f"{field}.path")
@@ -214,7 +218,7 @@ def _require_one_source(variable: Json, value_from: Json, field: str) -> Causes:
 
 def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes:
     if source.get("prefix"):
-        yield from checks.named(f"{item_field}.prefix", source["prefix"], names.env_var_name)
+        yield from checks.named(f"{item_field}.prefix", source["prefix"], names.env_var_name_errors)
     source_count = 0
     for kind in ("configMapRef", "secretRef"):
         if (source_ref := source.get(kind)) is None:
@@ -225,7 +229,7 @@ def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes
             yield checks.required(f"{item_field}.{kind}.name")
         else:
             # As in Kubernetes, the name is validated as a prefix, so it may end with a hyphen.
-            for message in names.dns1123_subdomain(_mask_trailing_hyphen(name)):
+            for message in names.dns1123_subdomain_errors(_mask_trailing_hyphen(name)):
                 yield checks.invalid(f"{item_field}.{kind}.name", name, message)
     if not source_count:
         yield checks.invalid(list_field, "", "must specify one of: `configMapRef` or `secretRef`")

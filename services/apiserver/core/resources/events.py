@@ -95,7 +95,7 @@ class Events(Strategy):
     allows_unqualified_finalizers = True
     skips_schema_validation = True
     creates_on_update = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     controller_error_path: ClassVar[str] = "reportingComponent"
     field_paths = selectable(
         *(f"involvedObject.{key}" for key in _REFERENCE_FIELDS),
@@ -157,7 +157,7 @@ def _validate_reporting(event: Json, controller_error_path: str) -> Causes:
     controller = event.get("reportingComponent")
     if not controller:
         yield checks.required(controller_error_path)
-    yield from checks.named(controller_error_path, controller, names.qualified_name)
+    yield from checks.named(controller_error_path, controller, names.qualified_name_errors)
     for key in ("reportingInstance", "action", "reason"):
         if not event.get(key):
             yield checks.required(key)
@@ -186,7 +186,7 @@ class NewEvents(Events):
     """
 
     allows_unqualified_finalizers = False
-    name_rule = staticmethod(names.dns1123_subdomain)
+    name_rule = staticmethod(names.dns1123_subdomain_errors)
     controller_error_path = "reportingController"
     columns = tuple(_with_conversion_to_v1(column) for column in Events.columns)
     field_paths = selectable(

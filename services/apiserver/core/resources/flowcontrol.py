@@ -110,7 +110,7 @@ class FlowSchemas(_FlowControlStrategy):
         level_path = "spec.priorityLevelConfiguration.name"
         level_name = trees.text_at(spec, "priorityLevelConfiguration.name")
         if level_name:
-            yield from checks.named(level_path, level_name, names.dns1123_subdomain)
+            yield from checks.named(level_path, level_name, names.dns1123_subdomain_errors)
         else:
             yield checks.required(level_path, "must reference a priority level")
         for path, rule in trees.indexed(spec, "rules", base="spec."):
@@ -242,11 +242,13 @@ def _validate_subject(path: str, subject: Json) -> Causes:
     elif not subject_spec.get("name"):
         yield checks.required(f"{spec_path}.name")
     elif kind == "ServiceAccount" and subject_spec["name"] != "*":
-        yield from checks.named(f"{spec_path}.name", subject_spec["name"], names.dns1123_subdomain)
+        yield from checks.named(
+            f"{spec_path}.name", subject_spec["name"], names.dns1123_subdomain_errors
+        )
     if kind == "ServiceAccount" and subject_spec is not None:
         if subject_spec.get("namespace"):
             yield from checks.named(
-                f"{spec_path}.namespace", subject_spec["namespace"], names.dns1123_label
+                f"{spec_path}.namespace", subject_spec["namespace"], names.dns1123_label_errors
             )
         else:
             detail = "must specify namespace for service account"
@@ -274,7 +276,7 @@ def _validate_resource_rule(path: str, rule: Json) -> Causes:
     if "*" in namespaces:
         return
     for index, name in enumerate(namespaces):
-        for message in names.dns1123_label(name):
+        for message in names.dns1123_label_errors(name):
             detail = f"each member of this list must be '*' or a DNS-1123 label; {message}"
             yield checks.invalid(f"{namespaces_path}[{index}]", name, detail)
 

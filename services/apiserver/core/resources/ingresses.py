@@ -86,10 +86,12 @@ class Ingresses(Strategy):
             for host_field, host in trees.indexed(tls, "hosts", base=f"{tls_field}."):
                 yield from _validate_host(host_field, host)
             if secret := tls.get("secretName"):
-                yield from checks.named(f"{tls_field}.secretName", secret, names.dns1123_subdomain)
+                yield from checks.named(
+                    f"{tls_field}.secretName", secret, names.dns1123_subdomain_errors
+                )
         if spec.get("ingressClassName") is not None:
             name = spec["ingressClassName"]
-            yield from checks.named("spec.ingressClassName", name, names.dns1123_subdomain)
+            yield from checks.named("spec.ingressClassName", name, names.dns1123_subdomain_errors)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the IPs and hostnames in status.loadBalancer."""
@@ -103,14 +105,16 @@ class Ingresses(Strategy):
                 yield from ips.address(f"{entry_field}.ip", ip)
             if hostname:
                 yield from checks.named(
-                    f"{entry_field}.hostname", hostname, names.dns1123_subdomain
+                    f"{entry_field}.hostname", hostname, names.dns1123_subdomain_errors
                 )
                 yield from ips.not_an_address(f"{entry_field}.hostname", hostname)
 
 
 def _validate_host(field: str, host: str) -> Causes:
     is_wildcard = "*" in host
-    name_rule = names.wildcard_dns1123_subdomain if is_wildcard else names.dns1123_subdomain
+    name_rule = (
+        names.wildcard_dns1123_subdomain_errors if is_wildcard else names.dns1123_subdomain_errors
+    )
     yield from checks.named(field, host, name_rule)
 
 
@@ -150,14 +154,14 @@ def _validate_backend(field: str, backend: Json) -> Causes:
 
 def _validate_service_backend(field: str, service: Json) -> Causes:
     yield from checks.required_name(
-        f"{field}.service.name", service.get("name"), names.dns1123_label
+        f"{field}.service.name", service.get("name"), names.dns1123_label_errors
     )
     port_name = trees.text_at(service, "port.name")
     port_number = trees.int_at(service, "port.number")
     if port_name and port_number:
         yield checks.invalid(field, "", "cannot set both port name & port number")
     elif port_name:
-        yield from checks.named(f"{field}.service.port.name", port_name, names.port_name)
+        yield from checks.named(f"{field}.service.port.name", port_name, names.port_name_errors)
     elif port_number:
         yield from checks.port(f"{field}.service.port.number", port_number)
     else:
@@ -167,9 +171,11 @@ def _validate_service_backend(field: str, service: Json) -> Causes:
 def _validate_object_reference(field: str, reference: Mapping[str, Any]) -> Causes:
     group = reference.get("apiGroup")
     if group is not None:
-        yield from checks.named(f"{field}.apiGroup", group, names.dns1123_subdomain)
+        yield from checks.named(f"{field}.apiGroup", group, names.dns1123_subdomain_errors)
     for key in ("kind", "name"):
-        yield from checks.required_name(f"{field}.{key}", reference.get(key), names.path_segment)
+        yield from checks.required_name(
+            f"{field}.{key}", reference.get(key), names.path_segment_errors
+        )
 
 
 def _parameters_cell(ingress_class: Json) -> str:
@@ -223,7 +229,7 @@ class IngressClasses(Strategy):
                 if namespace is None:
                     yield checks.required(field, "`parameters.scope` is set to 'Namespace'")
                 else:
-                    yield from checks.named(field, namespace, names.dns1123_label)
+                    yield from checks.named(field, namespace, names.dns1123_label_errors)
             case other:
                 supported = ("Cluster", "Namespace")
                 yield checks.not_supported("spec.parameters.scope", other or "", supported)

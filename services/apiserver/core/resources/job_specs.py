@@ -160,7 +160,7 @@ def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
         ):
             type_ = condition.get("type")
             status = condition.get("status") or ""
-            yield from checks.named(f"{condition_field}.type", type_, names.qualified_name)
+            yield from checks.named(f"{condition_field}.type", type_, names.qualified_name_errors)
             yield from _require_listing_choices(status, f"{condition_field}.status", STATUSES)
         if on_exit_codes is None and not on_pod_conditions:
             detail = "specifying one of OnExitCodes and OnPodConditions is required"

@@ -145,7 +145,7 @@ class Jobs(Strategy):
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
             last_hostname = f"{trees.name_of(obj)}-{completions - 1}"
-            hostname_problems = names.dns1123_label(last_hostname)
+            hostname_problems = names.dns1123_label_errors(last_hostname)
             if hostname_problems:
                 detail = f"will not able to create pod with invalid DNS label: {last_hostname}"
                 yield checks.invalid("metadata.name", trees.name_of(obj), detail)

@@ -38,7 +38,7 @@ class Leases(Strategy):
         if strategy is not None:
             field = "spec.strategy.strategy"  # as Kubernetes spells the path
             if "/" in strategy:  # a custom strategy, such as example.com/newest
-                yield from checks.named(field, strategy, names.qualified_name)
+                yield from checks.named(field, strategy, names.qualified_name_errors)
             elif strategy not in _STRATEGIES:
                 yield checks.not_supported(field, strategy, _STRATEGIES)
         if spec.get("preferredHolder") and not strategy:

@@ -21,7 +21,7 @@ class Namespaces(Strategy):
 
     skips_schema_validation = True
     has_status = True
-    name_rule = staticmethod(names.dns1123_label)
+    name_rule = staticmethod(names.dns1123_label_errors)
     field_paths: ClassVar[Mapping[str, str]] = {
         "metadata.name": "metadata.name",
         "status.phase": "status.phase",
@@ -82,5 +82,5 @@ class Namespaces(Strategy):
 
 
 def _validate_finalizer(field: str, name: str) -> Causes:
-    for rule in (names.qualified_name, checks.finalizer):
+    for rule in (names.qualified_name_errors, checks.finalizer):
         yield from checks.named(field, name, rule)

@@ -84,7 +84,7 @@ def _validate_port(field: str, policy_port: Json) -> Causes:
             f"{field}.endPort", end_port, f"may not be specified when `port` is {problem}"
         )
     if port is not None:
-        yield from checks.named(f"{field}.port", port, names.port_name)
+        yield from checks.named(f"{field}.port", port, names.port_name_errors)
 
 
 def _validate_peer(field: str, peer: Json) -> Causes:
@@ -165,11 +165,13 @@ class IpAddresses(Strategy):
             yield checks.required(field)
             return
         if group := parent.get("group"):
-            yield from checks.named(f"{field}.group", group, names.dns1123_subdomain)
+            yield from checks.named(f"{field}.group", group, names.dns1123_subdomain_errors)
         for key in ("resource", "name"):
-            yield from checks.required_name(f"{field}.{key}", parent.get(key), names.path_segment)
+            yield from checks.required_name(
+                f"{field}.{key}", parent.get(key), names.path_segment_errors
+            )
         if namespace := parent.get("namespace"):
-            yield from checks.named(f"{field}.namespace", namespace, names.path_segment)
+            yield from checks.named(f"{field}.namespace", namespace, names.path_segment_errors)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The parentRef is immutable."""

@@ -211,8 +211,8 @@ def _validate_taints(taints: list[Json], field: str) -> Causes:
         key = taint.get("key") or ""
         value = taint.get("value") or ""
         effect = taint.get("effect") or ""
-        yield from checks.named(f"{taint_field}.key", key, names.qualified_name)
-        if problems := names.label_value(value):
+        yield from checks.named(f"{taint_field}.key", key, names.qualified_name_errors)
+        if problems := names.label_value_errors(value):
             yield checks.invalid(f"{taint_field}.value", value, ";".join(problems))
         yield from checks.required_one_of(f"{taint_field}.effect", effect, TAINT_EFFECTS)
         if (key, effect) in seen_keys_and_effects:

@@ -140,7 +140,7 @@ class PersistentVolumes(Strategy):
                 )
             else:
                 yield from checks.named(
-                    f"spec.{_ATTRIBUTES_CLASS_KEY}", class_name, names.dns1123_subdomain
+                    f"spec.{_ATTRIBUTES_CLASS_KEY}", class_name, names.dns1123_subdomain_errors
                 )
             if spec.get("csi") is None:
                 detail = f"has to be specified when using {_ATTRIBUTES_CLASS_KEY}"
@@ -242,7 +242,9 @@ def _validate_source(spec: Json, kind: str, spec_field: str) -> Causes:
     elif kind == "azureFile" and source.get("secretNamespace") == "":
         yield checks.required(f"{field}.secretNamespace")
     elif kind == "glusterfs" and (namespace := source.get("endpointsNamespace")) is not None:
-        yield from checks.named(f"{field}.endpointsNamespace", namespace, names.dns1123_label)
+        yield from checks.named(
+            f"{field}.endpointsNamespace", namespace, names.dns1123_label_errors
+        )
 
 
 def _validate_csi(source: Json, field: str) -> Causes:
@@ -255,9 +257,11 @@ def _validate_csi(source: Json, field: str) -> Causes:
         if secret_ref is not None:
             name = secret_ref.get("name")
             namespace = secret_ref.get("namespace")
-            yield from checks.required_name(f"{secret_field}.name", name, names.dns1123_subdomain)
             yield from checks.required_name(
-                f"{secret_field}.namespace", namespace, names.dns1123_label
+                f"{secret_field}.name", name, names.dns1123_subdomain_errors
+            )
+            yield from checks.required_name(
+                f"{secret_field}.namespace", namespace, names.dns1123_label_errors
             )
 
 

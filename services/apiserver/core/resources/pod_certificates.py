@@ -73,7 +73,7 @@ class PodCertificateRequests(Strategy):
             name_field = f"spec.{identity_part}Name"
             uid_field = f"spec.{identity_part}UID"
             yield from checks.named(
-                name_field, trees.text_at(obj, name_field), names.dns1123_subdomain
+                name_field, trees.text_at(obj, name_field), names.dns1123_subdomain_errors
             )
             if not trees.text_at(obj, uid_field):
                 yield checks.invalid(uid_field, "", "must not be empty")

@@ -37,10 +37,12 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
     for field, condition in trees.indexed(status, "conditions", base="status."):
         type_ = condition.get("type") or ""
         if type_ not in _BUILT_IN_CONDITIONS:
-            yield from checks.named(f"{field}.Type", type_, names.qualified_name)
+            yield from checks.named(f"{field}.Type", type_, names.qualified_name_errors)
     nominated_node = status.get("nominatedNodeName")
     if nominated_node and nominated_node != old_status.get("nominatedNodeName"):
-        yield from checks.named("status.nominatedNodeName", nominated_node, names.dns1123_subdomain)
+        yield from checks.named(
+            "status.nominatedNodeName", nominated_node, names.dns1123_subdomain_errors
+        )
         if trees.text_at(old, "spec.nodeName"):
             detail = "may not be set on pods that are already bound to a node"
             yield checks.forbidden("status.nominatedNodeName", detail)
@@ -99,7 +101,7 @@ def _validate_claim_statuses(pod: Json, status: Json) -> Causes:
         seen_names.add(name)
         if (generated_name := claim_status.get("resourceClaimName")) is not None:
             yield from checks.named(
-                f"{field}.resourceClaimName", generated_name, names.dns1123_subdomain
+                f"{field}.resourceClaimName", generated_name, names.dns1123_subdomain_errors
             )
 
 
@@ -123,13 +125,13 @@ def _validate_extended_claim(claim_status: Json, spec: Json) -> Causes:
             yield checks.invalid(f"{mapping_field}.containerName", container, detail)
         elif resource not in requests_by_container[container]:
             yield checks.invalid(f"{mapping_field}.resourceName", resource, _NOT_REQUESTED_DETAIL)
-        yield from checks.named(f"{field}.requestName", request, names.dns1123_label)
+        yield from checks.named(f"{field}.requestName", request, names.dns1123_label_errors)
         if mapped_names in seen_mappings:
             for key, mapped_name in zip(keys, mapped_names, strict=True):
                 yield checks.duplicate(f"{mapping_field}.{key}", mapped_name)
         seen_mappings.add(mapped_names)
     if name := claim_status.get("resourceClaimName"):
-        yield from checks.named(f"{field}.resourceClaimName", name, names.dns1123_subdomain)
+        yield from checks.named(f"{field}.resourceClaimName", name, names.dns1123_subdomain_errors)
     else:
         yield checks.required(f"{field}.resourceClaimName")
 

@@ -238,7 +238,7 @@ def check_binding(binding: Json, release: Release = DEFAULT) -> None:
     if not (node := trees.text_at(binding, "target.name")):
         causes.append(checks.required("target.name"))
     elif not release.predates("1.37"):
-        causes += checks.named("target.name", node, names.dns1123_subdomain)
+        causes += checks.named("target.name", node, names.dns1123_subdomain_errors)
         causes += checks.labels("metadata.labels", trees.labels_of(binding))
         causes += checks.annotation_keys("metadata.annotations", trees.annotations_of(binding))
     if causes:

@@ -27,11 +27,11 @@ _CLAIM_SOURCE_KEYS = ("resourceClaimName", "resourceClaimTemplateName")
 # These tables are checked at separate points of `validate_pod_spec`, which determines the order of
 # the errors.
 _ACCOUNT_AND_NODE_NAME_RULES = {
-    "serviceAccountName": names.dns1123_subdomain,
-    "nodeName": names.dns1123_subdomain,
+    "serviceAccountName": names.dns1123_subdomain_errors,
+    "nodeName": names.dns1123_subdomain_errors,
 }
-_HOSTNAME_RULES = {"hostname": names.dns1123_label, "subdomain": names.dns1123_label}
-_PRIORITY_CLASS_NAME_RULES = {"priorityClassName": names.dns1123_subdomain}
+_HOSTNAME_RULES = {"hostname": names.dns1123_label_errors, "subdomain": names.dns1123_label_errors}
+_PRIORITY_CLASS_NAME_RULES = {"priorityClassName": names.dns1123_subdomain_errors}
 
 
 def default_pod_spec(spec: Json) -> None:
@@ -95,7 +95,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     yield from dns.validate_dns(spec, field)
     for gate_field, gate in trees.indexed(spec, "readinessGates", base=f"{field}."):
         type_ = gate.get("conditionType")
-        yield from checks.named(f"{gate_field}.conditionType", type_, names.qualified_name)
+        yield from checks.named(f"{gate_field}.conditionType", type_, names.qualified_name_errors)
     if "schedulingGates" in spec:
         yield from scheduling.validate_scheduling_gates(spec, field)
     if "topologySpreadConstraints" in spec:
@@ -115,7 +115,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
         yield from dns.validate_aliases(spec, field)
     yield from _validate_names(spec, field, _PRIORITY_CLASS_NAME_RULES)
     if (name := spec.get("runtimeClassName")) is not None:
-        yield from checks.named(f"{field}.runtimeClassName", name, names.dns1123_subdomain)
+        yield from checks.named(f"{field}.runtimeClassName", name, names.dns1123_subdomain_errors)
     if (policy := spec.get("preemptionPolicy")) is not None:
         yield from checks.required_one_of(f"{field}.preemptionPolicy", policy, _PREEMPTION_POLICIES)
     if overhead := spec.get("overhead"):
@@ -164,7 +164,7 @@ def _validate_claims(spec: Json, field: str) -> Causes:
         if name in seen_names:
             yield checks.duplicate(f"{claim_field}.name", name)
         else:
-            yield from checks.required_name(f"{claim_field}.name", name, names.dns1123_label)
+            yield from checks.required_name(f"{claim_field}.name", name, names.dns1123_label_errors)
         if name:
             seen_names.add(name)
         set_source_keys = [key for key in _CLAIM_SOURCE_KEYS if claim.get(key) is not None]
@@ -177,7 +177,9 @@ def _validate_claims(spec: Json, field: str) -> Causes:
             detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
             yield checks.invalid(claim_field, _claim_in_go_form(claim), detail)
         for key in set_source_keys:
-            yield from checks.named(f"{claim_field}.{key}", claim[key], names.dns1123_subdomain)
+            yield from checks.named(
+                f"{claim_field}.{key}", claim[key], names.dns1123_subdomain_errors
+            )
 
 
 def _claim_in_go_form(claim: Json) -> Json:

@@ -85,7 +85,7 @@ def validate_lifecycle(
 def validate_port_reference(port: Any, field: str) -> checks.CauseList:
     """Validate a port number or port name."""
     if isinstance(port, str):
-        return checks.named(field, port, names.port_name)
+        return checks.named(field, port, names.port_name_errors)
     return checks.port(field, port or 0)
 
 
@@ -132,4 +132,4 @@ def _validate_action(action_key: str, action: Json, field: str, sleep_s_max: int
         yield from checks.one_of(f"{field}.scheme", action.get("scheme"), _SCHEMES)
         for header in trees.list_at(action, "httpHeaders"):
             name = header.get("name") or ""
-            yield from checks.named(f"{field}.httpHeaders", name, names.http_header_name)
+            yield from checks.named(f"{field}.httpHeaders", name, names.http_header_name_errors)

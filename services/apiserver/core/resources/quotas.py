@@ -110,7 +110,7 @@ class LimitRanges(Strategy):
 
 
 def _validate_item_type(type_: str, field: str) -> Causes:
-    problems = names.qualified_name(type_)
+    problems = names.qualified_name_errors(type_)
     for problem in problems:
         yield checks.invalid(field, type_, problem)
     if not problems and "/" not in type_ and type_ not in _LIMIT_TYPES:

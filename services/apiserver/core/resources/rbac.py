@@ -24,7 +24,7 @@ class Roles(Strategy):
 
     skips_schema_validation = True
     creates_on_update = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     allows_non_resource_urls = False
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
@@ -102,7 +102,7 @@ class Bindings(Strategy):
 
     skips_schema_validation = True
     creates_on_update = True
-    name_rule = staticmethod(names.path_segment)
+    name_rule = staticmethod(names.path_segment_errors)
     columns = (
         cols.NAME,
         cols.computed(
@@ -136,7 +136,9 @@ class Bindings(Strategy):
             yield checks.not_supported("roleRef.apiGroup", role_ref.get("apiGroup") or "", (GROUP,))
         if role_ref.get("kind") not in role_kinds:
             yield checks.not_supported("roleRef.kind", role_ref.get("kind") or "", role_kinds)
-        yield from checks.required_name("roleRef.name", role_ref.get("name"), names.path_segment)
+        yield from checks.required_name(
+            "roleRef.name", role_ref.get("name"), names.path_segment_errors
+        )
         for path, subject in trees.indexed(obj, "subjects"):
             yield from _validate_subject(path, subject, is_namespaced=is_namespaced)
 
@@ -157,7 +159,7 @@ def _validate_subject(path: str, subject: Json, *, is_namespaced: bool) -> Cause
         yield checks.required(f"{path}.name")
     if kind == "ServiceAccount":
         if name:
-            yield from checks.named(f"{path}.name", name, names.dns1123_subdomain)
+            yield from checks.named(f"{path}.name", name, names.dns1123_subdomain_errors)
         if api_group:
             yield checks.not_supported(f"{path}.apiGroup", api_group, ("",))
         if not is_namespaced and not subject.get("namespace"):

@@ -208,7 +208,7 @@ def is_extended(name: str) -> bool:
     if is_native(name) or name.startswith("requests."):
         return False
     # The name must stay valid with the prefix that a ResourceQuota gives it.
-    problems = names.qualified_name(f"requests.{name}")
+    problems = names.qualified_name_errors(f"requests.{name}")
     return not problems
 
 
@@ -269,7 +269,7 @@ def _validate_amount(name: str, amount: str, field: str, *, is_pod_level: bool) 
 
 
 def _name_problems(name: str) -> list[str]:
-    problems = list(names.qualified_name(name))
+    problems = list(names.qualified_name_errors(name))
     is_standard = name in _STANDARD_RESOURCES or name.startswith(
         (HUGEPAGES_PREFIX, f"requests.{HUGEPAGES_PREFIX}")
     )
@@ -317,7 +317,9 @@ def _validate_claims(resources: Json, field: str, pod_claim_names: Collection[st
             yield checks.duplicate(claim_field, name)
         else:
             if request:
-                yield from checks.named(f"{claim_field}.request", request, names.dns1123_label)
+                yield from checks.named(
+                    f"{claim_field}.request", request, names.dns1123_label_errors
+                )
             if reference in seen_references:
                 yield checks.duplicate(claim_field, reference)
             elif not request and any(

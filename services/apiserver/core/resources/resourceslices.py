@@ -122,7 +122,7 @@ def _validate_node_selectors(obj: Json) -> Causes:
 
 def _require_one_node_selection(spec: Json) -> Causes:
     if spec.get("nodeName"):
-        yield from checks.named("spec.nodeName", spec["nodeName"], names.dns1123_subdomain)
+        yield from checks.named("spec.nodeName", spec["nodeName"], names.dns1123_subdomain_errors)
     elif spec.get("nodeName") == "":
         detail = "must be either unset or set to a non-empty string"
         yield checks.invalid("spec.nodeName", "", detail)
@@ -149,7 +149,7 @@ def _quoted_set_keys(spec_or_device: Json, keys: tuple[str, ...]) -> list[str]:
 
 
 def _validate_device(path: str, device: Json, *, selects_nodes_per_device: bool) -> Causes:
-    yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label)
+    yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label_errors)
     attributes = trees.dict_at(device, "attributes")
     capacity = trees.dict_at(device, "capacity")
     total = len(attributes) + len(capacity)

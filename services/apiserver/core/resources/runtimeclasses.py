@@ -26,7 +26,7 @@ class RuntimeClasses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the handler, overhead and scheduling."""
-        yield from checks.named("handler", obj.get("handler"), names.dns1123_label)
+        yield from checks.named("handler", obj.get("handler"), names.dns1123_label_errors)
         if obj.get("overhead") is not None:
             limits = trees.dict_at(obj, "overhead.podFixed")
             yield from validate_resources({"limits": limits}, "overhead", claims=())

@@ -128,14 +128,14 @@ def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
     value = toleration.get("value") or ""
     effect = toleration.get("effect") or ""
     if key:
-        yield from checks.named(f"{field}.key", key, names.qualified_name)
+        yield from checks.named(f"{field}.key", key, names.qualified_name_errors)
     elif operator != "Exists":
         yield checks.invalid(f"{field}.operator", operator, _EMPTY_KEY_DETAIL)
     if toleration.get("tolerationSeconds") is not None and effect != "NoExecute":
         detail = "effect must be 'NoExecute' when `tolerationSeconds` is set"
         yield checks.invalid(f"{field}.effect", effect, detail)
     if operator in ("", "Equal"):
-        if problems := names.label_value(value):
+        if problems := names.label_value_errors(value):
             yield checks.invalid(f"{field}.operator", value, ";".join(problems))
     elif operator == "Exists":
         if value:
@@ -154,7 +154,7 @@ def validate_scheduling_gates(spec: Json, field: str) -> Causes:
     seen: set[str] = set()
     for gate_field, gate in trees.indexed(spec, "schedulingGates", base=f"{field}."):
         name = gate.get("name") or ""
-        yield from checks.named(gate_field, name, names.qualified_name)
+        yield from checks.named(gate_field, name, names.qualified_name_errors)
         if name in seen:
             yield checks.duplicate(gate_field, name)
         seen.add(name)
@@ -209,12 +209,12 @@ def _validate_node_term(term: Json, field: str, *, requires_label_values: bool) 
         else:
             yield from checks.label_operator(expression_field, expression)
         yield from checks.named(
-            f"{expression_field}.key", expression.get("key"), names.qualified_name
+            f"{expression_field}.key", expression.get("key"), names.qualified_name_errors
         )
         if requires_label_values:
             for index, value in enumerate(values):
                 yield from checks.named(
-                    f"{expression_field}.values[{index}]", value, names.label_value
+                    f"{expression_field}.values[{index}]", value, names.label_value_errors
                 )
     for expression_field, expression in trees.indexed(term, "matchFields", base=f"{field}."):
         yield from _validate_node_field_selector(expression, expression_field)
@@ -232,18 +232,20 @@ def _validate_node_field_selector(expression: Json, field: str) -> Causes:
         yield checks.invalid(f"{field}.key", key, "not a valid field selector key")
         return
     for value_field, value in trees.indexed(expression, "values", base=f"{field}."):
-        yield from checks.named(value_field, value, names.dns1123_subdomain)
+        yield from checks.named(value_field, value, names.dns1123_subdomain_errors)
 
 
 def _validate_pod_term(term: Json, field: str) -> Causes:
     for key in ("labelSelector", "namespaceSelector"):
         yield from checks.label_selector(f"{field}.{key}", term.get(key))
     for namespace in trees.list_at(term, "namespaces"):
-        yield from checks.named(f"{field}.namespace", namespace, names.dns1123_label)
+        yield from checks.named(f"{field}.namespace", namespace, names.dns1123_label_errors)
     yield from _validate_label_keys(term, field)
     if not term.get("topologyKey"):
         yield checks.required(f"{field}.topologyKey", "can not be empty")
-    yield from checks.named(f"{field}.topologyKey", term.get("topologyKey"), names.qualified_name)
+    yield from checks.named(
+        f"{field}.topologyKey", term.get("topologyKey"), names.qualified_name_errors
+    )
 
 
 def _validate_label_keys(term: Json, field: str) -> Causes:
@@ -256,7 +258,9 @@ def _validate_label_keys(term: Json, field: str) -> Causes:
             yield checks.forbidden(f"{field}.{list_name}", _NO_SELECTOR_DETAIL)
             continue
         for index, key in enumerate(keys):
-            yield from checks.named(f"{field}.{list_name}[{index}]", key, names.qualified_name)
+            yield from checks.named(
+                f"{field}.{list_name}[{index}]", key, names.qualified_name_errors
+            )
     if not match_keys:
         return
     # `merge_label_keys` itself adds each key to a pod's selector, so only a repetition is an error.

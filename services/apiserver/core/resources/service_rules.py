@@ -135,7 +135,9 @@ def validate_balancer_status(service: Json) -> Causes:
         elif mode is not None:
             yield from checks.unset_or_one_of(f"{entry_field}.ipMode", mode, ("Proxy", "VIP"))
         if hostname:
-            yield from checks.named(f"{entry_field}.hostname", hostname, names.dns1123_subdomain)
+            yield from checks.named(
+                f"{entry_field}.hostname", hostname, names.dns1123_subdomain_errors
+            )
             yield from ips.not_an_address(f"{entry_field}.hostname", hostname)
 
 
@@ -144,7 +146,7 @@ def _validate_external_name(spec: Json) -> Causes:
         if spec.get(key) not in (None, []):
             yield checks.forbidden(f"spec.{key}", "may not be set for ExternalName services")
     name = (spec.get("externalName") or "").removesuffix(".")
-    yield from checks.required_name("spec.externalName", name, names.dns1123_subdomain)
+    yield from checks.required_name("spec.externalName", name, names.dns1123_subdomain_errors)
 
 
 def _validate_ports(spec: Json) -> Causes:
@@ -154,7 +156,7 @@ def _validate_ports(spec: Json) -> Causes:
         name = port.get("name") or ""
         number = port.get("port") or 0
         if name or has_multiple_ports:
-            yield from checks.required_name(f"{field}.name", name, names.dns1123_label)
+            yield from checks.required_name(f"{field}.name", name, names.dns1123_label_errors)
         if name in seen_names:
             yield checks.duplicate(f"{field}.name", name)
         if name:
@@ -163,7 +165,9 @@ def _validate_ports(spec: Json) -> Causes:
         yield from checks.required_one_of(f"{field}.protocol", port.get("protocol"), PROTOCOLS)
         yield from validate_port_reference(port.get("targetPort"), f"{field}.targetPort")
         if (app_protocol := port.get("appProtocol")) is not None:
-            yield from checks.named(f"{field}.appProtocol", app_protocol, names.qualified_name)
+            yield from checks.named(
+                f"{field}.appProtocol", app_protocol, names.qualified_name_errors
+            )
 
 
 def _validate_affinity(spec: Json) -> Causes:
@@ -280,7 +284,7 @@ def _validate_balancer(spec: Json, service_type: str) -> Causes:
             if spec.get(key) is not None:
                 yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY_DETAIL)
     elif class_name is not None:
-        yield from checks.named("spec.loadBalancerClass", class_name, names.qualified_name)
+        yield from checks.named("spec.loadBalancerClass", class_name, names.qualified_name_errors)
 
 
 def _validate_traffic(service: Json) -> Causes:

@@ -108,7 +108,7 @@ class Services(Strategy):
     update_errors_first = True
     has_status = True
     creates_on_update = True
-    name_rule = staticmethod(names.dns1123_label)
+    name_rule = staticmethod(names.dns1123_label_errors)
     field_paths = selectable("spec.clusterIP", "spec.type")
     columns = (
         cols.NAME,

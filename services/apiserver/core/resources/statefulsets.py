@@ -46,7 +46,7 @@ _DAEMONSET_STATUS_COUNTS = (
 class StatefulSets(Workloads):
     """apps/v1 StatefulSet."""
 
-    name_rule = staticmethod(names.dns1123_label)
+    name_rule = staticmethod(names.dns1123_label_errors)
     skips_schema_validation = True
     has_status = True
     has_generation = True
@@ -101,7 +101,7 @@ class StatefulSets(Workloads):
     def validate_create(self, obj: Json) -> Causes:
         """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
         if name := trees.text_at(obj, "spec.serviceName"):
-            yield from checks.named("spec.serviceName", name, names.dns1123_label)
+            yield from checks.named("spec.serviceName", name, names.dns1123_label_errors)
         for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
             yield from validate_claim_spec(trees.dict_at(pvc_template, "spec"), f"{path}.spec")
 

@@ -57,8 +57,8 @@ class StorageVersionMigrations(Strategy):
         if not trees.text_at(obj, _RESOURCE_PATH):
             yield checks.required(_RESOURCE_PATH, "resource is required to be set")
         for field, rule in (
-            (_RESOURCE_PATH, names.dns1035_label),
-            (_GROUP_PATH, names.dns1123_subdomain),
+            (_RESOURCE_PATH, names.dns1035_label_errors),
+            (_GROUP_PATH, names.dns1123_subdomain_errors),
         ):
             name = trees.text_at(obj, field)
             if name and (messages := rule(name)):

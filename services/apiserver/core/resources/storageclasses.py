@@ -114,7 +114,7 @@ def _validate_driver(field: str, name: str | None) -> Causes:
     if not name:
         yield checks.required(field)
         return
-    for message in names.qualified_name(name.lower()):
+    for message in names.qualified_name_errors(name.lower()):
         yield checks.invalid(field, name.lower(), message)
 
 
@@ -138,7 +138,7 @@ def _validate_topology(field: str, term: Json) -> Causes:
         if not values:
             yield checks.required(f"{expression_field}.values")
         yield from checks.unique(f"{expression_field}.values", values)
-        yield from checks.named(f"{expression_field}.key", key, names.qualified_name)
+        yield from checks.named(f"{expression_field}.key", key, names.qualified_name_errors)
         if key in seen_keys:
             yield checks.duplicate(f"{expression_field}.key", key)
         seen_keys.add(key)

@@ -237,10 +237,12 @@ def _validate_azure_disk(source: Json, field: str) -> Causes:
 
 def _validate_storage_os(source: Json, field: str) -> Causes:
     yield from checks.required_name(
-        f"{field}.volumeName", source.get("volumeName"), names.dns1123_label
+        f"{field}.volumeName", source.get("volumeName"), names.dns1123_label_errors
     )
     if volume_namespace := source.get("volumeNamespace"):
-        yield from checks.named(f"{field}.volumeNamespace", volume_namespace, names.dns1123_label)
+        yield from checks.named(
+            f"{field}.volumeNamespace", volume_namespace, names.dns1123_label_errors
+        )
 
 
 _VALIDATOR_BY_KIND: Final[Mapping[str, Callable[[Json, str], Causes]]] = {

@@ -135,7 +135,7 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
     yield from _validate_data_sources(spec, field)
     if class_name := spec.get(_ATTRIBUTES_CLASS_KEY):
         yield from checks.named(
-            f"{field}.{_ATTRIBUTES_CLASS_KEY}", class_name, names.dns1123_subdomain
+            f"{field}.{_ATTRIBUTES_CLASS_KEY}", class_name, names.dns1123_subdomain_errors
         )
 
 
@@ -155,7 +155,7 @@ def validate_access_modes(spec: Json, field: str) -> Causes:
 def validate_storage_class_name(spec: Json, field: str) -> Causes:
     """Validate the storageClassName, if set."""
     if class_name := spec.get("storageClassName"):
-        yield from checks.named(field, class_name, names.dns1123_subdomain)
+        yield from checks.named(field, class_name, names.dns1123_subdomain_errors)
 
 
 def validate_volume_mode(spec: Json, field: str) -> Causes:
@@ -173,7 +173,7 @@ def _validate_status(pvc: Json) -> Causes:
                 yield checks.invalid(f"{field}[{name}]", int(size), detail)
     for field in (_RESIZE_STATUSES_PATH, "status.allocatedResources"):
         for name in trees.dict_at(pvc, field):
-            yield from checks.named(field, name, names.qualified_name)
+            yield from checks.named(field, name, names.qualified_name_errors)
             if is_native(name):
                 yield from checks.one_of(field, name, ("storage",))
     for name, state in trees.dict_at(pvc, _RESIZE_STATUSES_PATH).items():
@@ -196,12 +196,14 @@ def _validate_data_sources(spec: Json, field: str) -> Causes:
         group = source.get("apiGroup") or ""
         kind = source.get("kind") or ""
         if group:
-            yield from checks.named(f"{source_field}.apiGroup", group, names.dns1123_subdomain)
+            yield from checks.named(
+                f"{source_field}.apiGroup", group, names.dns1123_subdomain_errors
+            )
         elif kind != _PVC_KIND:
             yield checks.invalid(source_field, kind, _NOT_A_PVC_DETAIL)
         if source_namespace := source.get("namespace"):
             yield from checks.named(
-                f"{source_field}.namespace", source_namespace, names.dns1123_label
+                f"{source_field}.namespace", source_namespace, names.dns1123_label_errors
             )
     if data_source is None or data_source_ref is None:
         return

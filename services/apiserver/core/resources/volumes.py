@@ -79,7 +79,9 @@ def validate_volumes(
     for volume_field, volume in trees.indexed(spec, "volumes", base=f"{field}."):
         name = volume.get("name") or ""
         volume_causes = list(_require_one_valid_source(volume, volume_field, is_pod=is_pod))
-        volume_causes += checks.required_name(f"{volume_field}.name", name, names.dns1123_label)
+        volume_causes += checks.required_name(
+            f"{volume_field}.name", name, names.dns1123_label_errors
+        )
         if name in valid_volumes:
             volume_causes.append(checks.duplicate(f"{volume_field}.name", name))
         if volume_causes:
@@ -135,7 +137,7 @@ def validate_ephemeral_pvc_names(pod: Json) -> Causes:
         if volume.get("ephemeral") is not None:
             pvc_name = f"{pod_name}-{volume.get('name') or ''}"
             pvc_names.add(pvc_name)
-            for message in names.dns1123_subdomain(pvc_name):
+            for message in names.dns1123_subdomain_errors(pvc_name):
                 detail = f'PVC name "{pvc_name}": {message}'
                 yield checks.invalid(f"{volume_field}.name", volume.get("name") or "", detail)
     if not pvc_names:
@@ -327,7 +329,7 @@ def _validate_csi(source: Json, field: str) -> Causes:
     if secret is not None and not secret.get("name"):
         yield checks.required(f"{field}.nodePublishSecretRef.name")
     elif secret is not None:
-        yield from checks.named(f"{field}.name", secret["name"], names.dns1123_subdomain)
+        yield from checks.named(f"{field}.name", secret["name"], names.dns1123_subdomain_errors)
 
 
 def _validate_ephemeral(source: Json, field: str) -> Causes:

@@ -32,7 +32,7 @@ def validate_windows_options(options: Any, field: str) -> Causes:
     name = options.get("gmsaCredentialSpecName")
     if name is not None:
         path = f"{field}.gmsaCredentialSpecName"
-        yield from checks.named(path, name, names.dns1123_subdomain)
+        yield from checks.named(path, name, names.dns1123_subdomain_errors)
     spec = options.get("gmsaCredentialSpec")
     path = f"{field}.gmsaCredentialSpec"
     if spec == "":

@@ -60,7 +60,7 @@ def match_resources(path: str, match_spec: Json) -> Causes:
             resource_names = trees.list_at(resource_rule, "resourceNames")
             for index, name in enumerate(resource_names):
                 field = f"{item_path}.resourceNames[{index}]"
-                yield from checks.named(field, name, names.path_segment)
+                yield from checks.named(field, name, names.path_segment_errors)
                 if name in resource_names[:index]:
                     yield checks.duplicate(field, name)
             yield from rule(item_path, resource_rule)
@@ -81,7 +81,7 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
             yield from _validate_condition(f"{item_path}.expression", text, params=params)
         else:
             yield checks.required(f"{item_path}.expression")
-        yield from checks.required_name(f"{item_path}.name", name, names.qualified_name)
+        yield from checks.required_name(f"{item_path}.name", name, names.qualified_name_errors)
         if name and name in seen_names:
             yield checks.duplicate(f"{item_path}.name", name)
         seen_names.add(name)

@@ -72,11 +72,11 @@ def signer_name(field: str, name: str) -> Causes:
         )
         return
     yield from checks.at_most_bytes(field, domain, names.DNS1123_SUBDOMAIN_LENGTH_MAX)
-    yield from _validate_dns_labels(field, domain, names.dns1123_label)
+    yield from _validate_dns_labels(field, domain, names.dns1123_label_errors)
     if "." not in domain:
         detail = "should be a domain with at least two segments separated by dots"
         yield checks.invalid(field, domain, detail)
-    yield from _validate_dns_labels(field, path, names.dns1123_subdomain)
+    yield from _validate_dns_labels(field, path, names.dns1123_subdomain_errors)
     yield from checks.at_most_bytes(field, name, SIGNER_BYTES_MAX)
 
 
@@ -98,7 +98,7 @@ def bundle_name(signer: str) -> checks.NameRule:
         if not name.startswith(prefix):
             subject = f"ClusterTrustBundle for signerName {signer}"
             return (f"{subject} must be named with prefix {prefix}",)
-        return names.dns1123_subdomain(name.removeprefix(prefix))
+        return names.dns1123_subdomain_errors(name.removeprefix(prefix))
 
     return rule
 
@@ -106,7 +106,7 @@ def bundle_name(signer: str) -> checks.NameRule:
 def user_annotations(field: str, annotations: Mapping[str, str]) -> Causes:
     """Validate the annotations that a pod passes to a signer: their keys need a domain."""
     for key in map(str.lower, annotations):
-        if errors := checks.required_name(field, key, names.qualified_name):
+        if errors := checks.required_name(field, key, names.qualified_name_errors):
             yield from errors
         elif "/" not in key:
             detail = 'must be a domain-prefixed key (such as "acme.io/foo")'

@@ -181,7 +181,7 @@ def driver(field: str, name: str) -> Causes:
         yield required(field)
         return
     yield from at_most_bytes(field, name, DRIVER_BYTES_MAX)
-    for message in names.dns1123_subdomain(name.lower()):
+    for message in names.dns1123_subdomain_errors(name.lower()):
         yield invalid(field, name, message)
 
 
@@ -193,7 +193,7 @@ def domain_path(field: str, value: str) -> Causes:
     elif not domain or not path:
         yield invalid(field, value, 'must be a domain-prefixed path (such as "acme.io/foo")')
     else:
-        yield from named(field, domain, names.dns1123_subdomain)
+        yield from named(field, domain, names.dns1123_subdomain_errors)
         if not re.fullmatch(_HTTP_PATH, path):
             detail = f"Invalid path (regex used for validation is '{_HTTP_PATH}')"
             yield invalid(field, path, detail)
@@ -234,9 +234,9 @@ def no_backsteps(field: str, path: str) -> Causes:
 def labels(field: str, label_map: Mapping[str, Any]) -> Causes:
     """Validate label keys and values."""
     for key, value in label_map.items():
-        for message in names.qualified_name(key):
+        for message in names.qualified_name_errors(key):
             yield invalid(field, key, message)
-        for message in names.label_value(value):
+        for message in names.label_value_errors(value):
             yield invalid(field, value, message)
 
 
@@ -250,7 +250,7 @@ def finalizer(name: str) -> names.Messages:
 def annotation_keys(field: str, keys: Iterable[str]) -> Causes:
     """Validate annotation keys, case-insensitively."""
     for key in keys:
-        for message in names.qualified_name(key.lower()):
+        for message in names.qualified_name_errors(key.lower()):
             yield invalid(field, key, message)
 
 
@@ -292,10 +292,10 @@ def label_requirement(
 ) -> Causes:
     """Validate a label selector requirement's operator, key and values."""
     yield from label_operator(field, expression, is_lenient=is_lenient)
-    for message in names.qualified_name(expression.get("key") or ""):
+    for message in names.qualified_name_errors(expression.get("key") or ""):
         yield invalid(f"{field}.key", expression.get("key") or "", message)
     for index, value in enumerate(expression.get("values") or ()):
-        for message in names.label_value(value):
+        for message in names.label_value_errors(value):
             yield invalid(f"{field}.values[{index}]", value, message)
 
 

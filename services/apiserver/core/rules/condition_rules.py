@@ -32,7 +32,7 @@ def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = Fa
         if is_declarative and not type_:
             yield checks.required(f"{path}.type", "is required")
         else:
-            yield from checks.named(f"{path}.type", type_, names.qualified_name)
+            yield from checks.named(f"{path}.type", type_, names.qualified_name_errors)
         if is_declarative and not condition.get("status"):
             yield checks.required(f"{path}.status")
         elif condition.get("status") not in STATUSES:
@@ -44,7 +44,7 @@ def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = Fa
         if not condition.get("lastTransitionTime"):
             yield checks.required(f"{path}.lastTransitionTime", required_detail)
         if reason := condition.get("reason"):
-            yield from checks.named(f"{path}.reason", reason, names.condition_reason)
+            yield from checks.named(f"{path}.reason", reason, names.condition_reason_errors)
             yield from checks.at_most_bytes(f"{path}.reason", reason, REASON_BYTES_MAX)
         else:
             yield checks.required(f"{path}.reason", required_detail)

@@ -43,7 +43,7 @@ def _validate_counters(path: str, counter_set: Json, *, name_field: str) -> Caus
         yield checks.required(f"{path}.{name_field}")
     else:
         yield from checks.named(
-            f"{path}.{name_field}", counter_set[name_field], names.dns1123_label
+            f"{path}.{name_field}", counter_set[name_field], names.dns1123_label_errors
         )
     counters: Mapping[str, Any] = counter_set.get("counters") or {}
     if not counters:
@@ -51,7 +51,7 @@ def _validate_counters(path: str, counter_set: Json, *, name_field: str) -> Caus
     elif len(counters) > COUNTERS_MAX:
         yield checks.too_many(f"{path}.counters", len(counters), COUNTERS_MAX)
     for name in counters:
-        yield from checks.named(f"{path}.counters", name, names.dns1123_label)
+        yield from checks.named(f"{path}.counters", name, names.dns1123_label_errors)
 
 
 def capacity(field: str, capacity_spec: Json, *, is_shared: bool) -> Causes:

@@ -150,7 +150,7 @@ def validate_pool_name(field: str, name: str) -> Causes:
         return
     yield from checks.at_most_bytes(field, name, names.DNS1123_SUBDOMAIN_LENGTH_MAX)
     for part in name.split("/"):
-        yield from checks.named(field, part, names.dns1123_subdomain)
+        yield from checks.named(field, part, names.dns1123_subdomain_errors)
 
 
 def validate_attribute_name(field: str, name: str, *, needs_domain: bool = False) -> Causes:
@@ -164,7 +164,7 @@ def validate_attribute_name(field: str, name: str, *, needs_domain: bool = False
         yield checks.invalid(field, "", "the name must not be empty")
     else:
         yield from checks.at_most_bytes(field, identifier, ID_BYTES_MAX)
-        yield from checks.named(field, identifier, names.c_identifier)
+        yield from checks.named(field, identifier, names.c_identifier_errors)
     if needs_domain and not slash:
         detail = "a fully qualified name must be a domain and a name separated by a slash"
         yield checks.invalid(field, name, detail)
@@ -172,8 +172,8 @@ def validate_attribute_name(field: str, name: str, *, needs_domain: bool = False
 
 def validate_taint(path: str, taint_spec: Json) -> Causes:
     """Validate a device taint's key, value and effect."""
-    yield from checks.named(f"{path}.key", taint_spec.get("key"), names.qualified_name)
-    yield from checks.named(f"{path}.value", taint_spec.get("value"), names.label_value)
+    yield from checks.named(f"{path}.key", taint_spec.get("key"), names.qualified_name_errors)
+    yield from checks.named(f"{path}.value", taint_spec.get("value"), names.label_value_errors)
     yield from checks.required_one_of(f"{path}.effect", taint_spec.get("effect"), _EFFECTS)
 
 
@@ -185,7 +185,7 @@ def validate_binding_conditions(path: str, device: Json) -> Causes:
         if len(items) > CONDITIONS_MAX:
             yield checks.too_many(f"{path}.{key}", len(items), CONDITIONS_MAX)
         for index, name in enumerate(items):
-            yield from checks.named(f"{path}.{key}[{index}]", name, names.qualified_name)
+            yield from checks.named(f"{path}.{key}[{index}]", name, names.qualified_name_errors)
         yield from checks.unique(f"{path}.{key}", items)
     for index, name in enumerate(failures):
         if name in conditions:
@@ -214,14 +214,16 @@ def validate_device_identity(path: str, device: Json) -> Causes:
     """Validate the fields that identify an allocated device."""
     yield from checks.driver(f"{path}.driver", device.get("driver") or "")
     yield from validate_pool_name(f"{path}.pool", device.get("pool") or "")
-    yield from checks.named(f"{path}.device", device.get("device") or "", names.dns1123_label)
+    yield from checks.named(
+        f"{path}.device", device.get("device") or "", names.dns1123_label_errors
+    )
     if (share_id := device.get("shareID")) is not None and not re.fullmatch(_UUID, share_id):
         detail = "uid must be in RFC 4122 normalized form"
         yield checks.invalid(f"{path}.shareID", share_id, detail)
 
 
 def _validate_request(path: str, request: Json) -> Causes:
-    yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
+    yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label_errors)
     exactly = request.get("exactly")
     subrequests = trees.list_at(request, "firstAvailable")
     detail = "exactly one of `exactly` or `firstAvailable` is required"
@@ -239,14 +241,14 @@ def _validate_request(path: str, request: Json) -> Causes:
 
 
 def _validate_subrequest(path: str, request: Json) -> Causes:
-    yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
+    yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label_errors)
     yield from _validate_request_fields(path, request)
 
 
 def _validate_request_fields(path: str, request: Json) -> Causes:
     """Validate the fields that an exact request and a subrequest have in common."""
     name = request.get("deviceClassName")
-    yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
+    yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain_errors)
     yield from validate_selectors(f"{path}.selectors", trees.list_at(request, "selectors"))
     mode = request.get("allocationMode")
     count = request.get("count") or 0
@@ -265,12 +267,12 @@ def _validate_toleration(path: str, toleration: Json) -> Causes:
     operator = toleration.get("operator")
     value = toleration.get("value") or ""
     if toleration.get("key"):
-        yield from checks.named(f"{path}.key", toleration["key"], names.qualified_name)
+        yield from checks.named(f"{path}.key", toleration["key"], names.qualified_name_errors)
     yield from checks.required_one_of(f"{path}.operator", operator, ("Equal", "Exists"))
     if operator == "Exists" and value:
         yield checks.invalid(f"{path}.value", value, "must be empty for operator `Exists`")
     elif operator == "Equal":
-        yield from checks.named(f"{path}.value", value, names.label_value)
+        yield from checks.named(f"{path}.value", value, names.label_value_errors)
     yield from checks.one_of(f"{path}.effect", toleration.get("effect"), _EFFECTS)
 
 
@@ -303,6 +305,6 @@ def _validate_request_name(field: str, name: str, request_names: RequestNames) -
         yield checks.invalid(field, name, _UNKNOWN_REQUEST)
         return
     for part in name.split("/"):
-        yield from checks.named(field, part, names.dns1123_label)
+        yield from checks.named(field, part, names.dns1123_label_errors)
     if request not in request_names or (subrequest and subrequest not in request_names[request]):
         yield checks.invalid(field, name, _UNKNOWN_REQUEST)

@@ -38,7 +38,7 @@ def review_versions(field: str, versions: Sequence[str]) -> Causes:
         if version in versions[:index]:
             yield checks.invalid(f"{field}[{index}]", version, "duplicate version")
         else:
-            yield from checks.named(f"{field}[{index}]", version, names.dns1035_label)
+            yield from checks.named(f"{field}[{index}]", version, names.dns1035_label_errors)
     if not set(versions) & set(REVIEW_VERSIONS):
         detail = f"must include at least one of {', '.join(REVIEW_VERSIONS)}"
         yield checks.invalid(field, versions, detail)
@@ -71,7 +71,7 @@ def _validate_service(field: str, service: Json) -> Causes:
         if not service.get(missing):
             yield checks.required(f"{field}.{reported}")
     port: Any = service.get("port", 443)
-    for message in names.port_number(port):
+    for message in names.port_number_errors(port):
         yield checks.invalid(f"{field}.port", port, f"port is not valid: {message}")
     path = service.get("path") or "/"
     if path == "/":
@@ -85,5 +85,5 @@ def _validate_service(field: str, service: Json) -> Causes:
         if not segment:
             yield checks.invalid(f"{field}.path", path, f"segment[{index}] may not be empty")
         else:
-            for message in names.dns1123_subdomain(segment):
+            for message in names.dns1123_subdomain_errors(segment):
                 yield checks.invalid(f"{field}.path", path, f"segment[{index}]: {message}")

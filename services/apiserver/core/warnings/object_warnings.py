@@ -122,7 +122,7 @@ def of_status(resource: Resource, obj: Json) -> list[str]:
 
 
 def _name_warnings(name: str, where: str) -> Warnings:
-    if errors := names.dns1123_label(name):
+    if errors := names.dns1123_label_errors(name):
         yield f"metadata.name: this is used in {where}, {_SURPRISING}: [{' '.join(errors)}]"
 
 

@@ -120,7 +120,7 @@ def of_node_term(term: Json, field: str, *, checks_values: bool = False) -> Warn
         if not checks_values:
             continue
         for item_path, value in trees.indexed(expression, "values", f"{path}."):
-            for message in names.label_value(value):
+            for message in names.label_value_errors(value):
                 yield f"{item_path}: {value} is invalid, {message}"
 
 

@@ -42,7 +42,7 @@ def without_name(body: bytes, name: str) -> bytes | None:
     if len(body) > BYTES_MAX or b"\\u0000" in body or b'"managedFields"' in body:
         return None
     if name:
-        name_errors = names.dns1123_label(name)
+        name_errors = names.dns1123_label_errors(name)
         if name_errors:
             return None
         quoted = b'"%b"' % name.encode()

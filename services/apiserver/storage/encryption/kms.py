@@ -246,7 +246,7 @@ def _check_reply(reply: pb.EncryptResponse, key_id: str) -> None:
         raise ValueError("failed to rotate DEK: Encrypt and Status returned different key IDs")
     for key in reply.annotations:
         domain = key.removesuffix(".")
-        if names.dns1123_subdomain(domain) or "." not in domain:
+        if names.dns1123_subdomain_errors(domain) or "." not in domain:
             raise ValueError(f'the annotation "{key}" is not a fully qualified domain name')
     size = sum(len(key) + len(value) for key, value in reply.annotations.items())
     if size > ANNOTATIONS_BYTES_MAX:

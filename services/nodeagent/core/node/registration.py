@@ -144,7 +144,7 @@ def labels(values: Iterable[str]) -> dict[str, str]:
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"
                 f" begin with one of {domains}, or be one of {allowed}"
             )
-        if errors := (*names.qualified_name(key), *names.label_value(value)):
+        if errors := (*names.qualified_name_errors(key), *names.label_value_errors(value)):
             raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(errors)}")
         parsed[key] = value
     return parsed
@@ -156,7 +156,7 @@ def taints(values: Iterable[str], setting: str = "--register-with-taints") -> tu
     for text in values:
         pair, _, effect = text.partition(":")
         key, _, value = pair.partition("=")
-        errors = [*names.qualified_name(key), *names.label_value(value)]
+        errors = [*names.qualified_name_errors(key), *names.label_value_errors(value)]
         if effect not in EFFECTS:
             errors.append(f"the effect must be one of {', '.join(EFFECTS)}")
         if (key, effect) in parsed:

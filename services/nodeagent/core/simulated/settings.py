@@ -39,7 +39,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The nodes' taints, in the form `key=value:effect`."""
 
     def __post_init__(self) -> None:
-        if name_errors := names.dns1123_subdomain(self.name):
+        if name_errors := names.dns1123_subdomain_errors(self.name):
             raise ValueError(f"name: Invalid value: {self.name!r}: {'; '.join(name_errors)}")
         if self.count is not None and not 0 <= self.count <= NODES_MAX:
             raise ValueError(f"count: Invalid value: {self.count}: must be 0 to {NODES_MAX}")
@@ -52,7 +52,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         if self.max is not None and self.name == "node":
             raise ValueError('name: Invalid value: "node": the group of the real nodes has it')
         for key, value in self.node_labels.items():
-            if errors := (*names.qualified_name(key), *names.label_value(value)):
+            if errors := (*names.qualified_name_errors(key), *names.label_value_errors(value)):
                 raise ValueError(f"labels: Invalid value: {key}={value}: {'; '.join(errors)}")
         for name, amount in self.capacity.items():
             try:

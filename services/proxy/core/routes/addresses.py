@@ -57,7 +57,7 @@ def ingress_metadata() -> Json:
 
 def service_name(gateway_name: str) -> str:
     """Return the name of a Gateway's Service, which must be a DNS label."""
-    name_errors = names.dns1035_label(gateway_name + _SERVICE_SUFFIX)
+    name_errors = names.dns1035_label_errors(gateway_name + _SERVICE_SUFFIX)
     if not name_errors:
         return gateway_name + _SERVICE_SUFFIX
     digest = hashlib.sha256(gateway_name.encode()).hexdigest()[:8]
@@ -67,7 +67,7 @@ def service_name(gateway_name: str) -> str:
 def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastructure) -> Json:
     """Return the metadata of a Gateway's Service."""
     meta = gateway.metadata
-    label_errors = names.label_value(meta.name)
+    label_errors = names.label_value_errors(meta.name)
     name_label = {} if label_errors else {_GATEWAY_NAME_LABEL: meta.name}
     owner = {"apiVersion": api_version, "kind": "Gateway", "name": meta.name, "uid": meta.uid}
     return {

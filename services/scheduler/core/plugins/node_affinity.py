@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from pybernetes.api.core_v1 import NodeAffinity as NodeAffinitySpec
 from pybernetes.api.core_v1 import NodeSelectorRequirement, Pod
-from pybernetes.machinery.names import label_value
+from pybernetes.machinery.names import label_value_errors
 from pybernetes.rules.node_selectors import affinity_selects, pod_selects
 
 from ..framework import Change, NodeInfo, PluginError, PodInfo, Profile, Rejection, scaled
@@ -103,7 +103,7 @@ def _value_errors(requirement: NodeSelectorRequirement) -> Iterator[str]:
         if requirement.operator in ("Gt", "Lt") and not _is_int64(value):
             rule = "for 'Gt', 'Lt' operators, the value must be an integer"
             yield f"values[{index}]: {invalid}: {rule}"
-        if rules := "; ".join(label_value(value)):
+        if rules := "; ".join(label_value_errors(value)):
             yield f"values[{index}][{requirement.key}]: {invalid}: {rules}"
 
 

@@ -112,13 +112,13 @@ class NodeResourcesFitArgs(Arguments, frozen=True):
 
     def validate(self, path: str) -> FieldErrors:
         for index, name in enumerate(self.ignored_resources):
-            for detail in names.qualified_name(name):
+            for detail in names.qualified_name_errors(name):
                 yield invalid(f"{path}.ignoredResources[{index}]", name, detail)
         for index, group in enumerate(self.ignored_resource_groups):
             if "/" in group:
                 detail = "resource group name can't contain '/'"
                 yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
-            for detail in names.qualified_name(group):
+            for detail in names.qualified_name_errors(group):
                 yield invalid(f"{path}.ignoredResourceGroups[{index}]", group, detail)
         yield from self.scoring_strategy.validate(f"{path}.scoringStrategy")
 
@@ -179,7 +179,7 @@ class NodeAffinityArgs(Arguments, frozen=True):
 def _term_errors(path: str, term: NodeSelectorTerm) -> FieldErrors:
     for index, requirement in enumerate(term.match_expressions):
         item_path = f"{path}.matchExpressions[{index}]"
-        for detail in names.qualified_name(requirement.key):
+        for detail in names.qualified_name_errors(requirement.key):
             yield invalid(f"{item_path}.key", requirement.key, detail)
         if requirement.operator not in OPERATORS:
             yield not_supported(f"{item_path}.operator", requirement.operator, OPERATORS)
@@ -220,7 +220,7 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
             if not constraint.topology_key:
                 yield required(f"{item_path}.topologyKey")
             else:
-                for detail in names.qualified_name(constraint.topology_key):
+                for detail in names.qualified_name_errors(constraint.topology_key):
                     yield invalid(f"{item_path}.topologyKey", constraint.topology_key, detail)
             if not constraint.when_unsatisfiable:
                 yield required(f"{item_path}.whenUnsatisfiable")

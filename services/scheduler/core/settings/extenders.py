@@ -102,7 +102,7 @@ class Extender(Part, frozen=True, kw_only=True):
             yield from self.tls_config.validate(f"{path}.tlsConfig")
         for index, resource in enumerate(self.managed_resources):
             where = f"{path}.managedResources[{index}].name"
-            details = names.qualified_name(resource.name)
+            details = names.qualified_name_errors(resource.name)
             for detail in details:
                 yield invalid(where, resource.name, detail)
             if not details and not _is_extended(resource.name):

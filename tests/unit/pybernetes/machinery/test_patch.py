@@ -102,19 +102,19 @@ def test_transition_time_changes_only_with_the_condition_status() -> None:
 
 
 def test_invalid_names_have_kubernetes_error_messages() -> None:
-    assert names.dns1123_subdomain("web.example-1") == ()
-    assert names.dns1123_subdomain("Web") == (
+    assert names.dns1123_subdomain_errors("web.example-1") == ()
+    assert names.dns1123_subdomain_errors("Web") == (
         "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' "
         "or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex "
         r"used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
         "')",
     )
-    assert names.dns1123_label("a" * 64) == ("must be no more than 63 bytes",)
-    assert names.qualified_name("example.com/My.Name") == ()
-    assert names.qualified_name("a/b/c")
-    assert names.qualified_name("/b") == ("prefix part must be non-empty",)
-    assert names.label_value("") == ()
-    assert names.config_key("..data") == ("must not start with '..'",)
+    assert names.dns1123_label_errors("a" * 64) == ("must be no more than 63 bytes",)
+    assert names.qualified_name_errors("example.com/My.Name") == ()
+    assert names.qualified_name_errors("a/b/c")
+    assert names.qualified_name_errors("/b") == ("prefix part must be non-empty",)
+    assert names.label_value_errors("") == ()
+    assert names.config_key_errors("..data") == ("must not start with '..'",)
     assert names.generated("x" * 70, "abcde") == "x" * 58 + "abcde"
 
 

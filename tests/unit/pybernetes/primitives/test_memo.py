@@ -108,7 +108,7 @@ def test_parsers_do_not_keep_large_inputs() -> None:
     def work() -> None:
         for number in range(20):
             text = f"{number}".ljust(MIB, "x")
-            names.label_value(text)
+            names.label_value_errors(text)
             urlsplit(f"https://example.com/{text}")
             with pytest.raises(regexps.RegexpError):
                 regexps.compile(f"\\1{text}")

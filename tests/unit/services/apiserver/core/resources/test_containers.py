@@ -38,7 +38,10 @@ def invalid_name(field: str, value: str, rule: checks.NameRule) -> Cause:
     [
         (MAIN, []),
         ({"image": "app"}, [checks.required(f"{C}.name")]),
-        ({"name": "No", "image": "a"}, [invalid_name(f"{C}.name", "No", names.dns1123_label)]),
+        (
+            {"name": "No", "image": "a"},
+            [invalid_name(f"{C}.name", "No", names.dns1123_label_errors)],
+        ),
         ({"name": "main"}, [checks.required(f"{C}.image")]),
         ({**MAIN, "image": " padded "}, []),
         ({**MAIN, "terminationMessagePolicy": "FallbackToLogsOnError"}, []),
@@ -118,7 +121,10 @@ def test_container_names_are_unique_across_the_pod() -> None:
         ),
         (
             [{"containerPort": 1, "name": "a--b"}, {"containerPort": 2, "name": "a--b"}],
-            [invalid_name(f"{C}.ports[{index}].name", "a--b", names.port_name) for index in (0, 1)],
+            [
+                invalid_name(f"{C}.ports[{index}].name", "a--b", names.port_name_errors)
+                for index in (0, 1)
+            ],
         ),
         (
             [{"containerPort": 1, "protocol": "ICMP"}],

@@ -51,7 +51,7 @@ def errors(variable: Json) -> list[Cause]:
         ("PATH", []),
         ("1 odd-but.printable!", []),
         ("", [checks.required("c.env[0].name")]),
-        ("a=b", [invalid_name("c.env[0].name", "a=b", names.env_var_name)]),
+        ("a=b", [invalid_name("c.env[0].name", "a=b", names.env_var_name_errors)]),
     ],
 )
 def test_env_var_name_must_be_printable(name: str, expected: list[Cause]) -> None:
@@ -75,13 +75,13 @@ def test_env_var_name_must_be_printable(name: str, expected: list[Cause]) -> Non
         (
             {"valueFrom": {"secretKeyRef": {}}},
             [
-                invalid_name(f"{V}.secretKeyRef.name", "", names.dns1123_subdomain),
+                invalid_name(f"{V}.secretKeyRef.name", "", names.dns1123_subdomain_errors),
                 checks.required(f"{V}.secretKeyRef.key"),
             ],
         ),
         (
             {"valueFrom": {"configMapKeyRef": {"name": "a", "key": "b c"}}},
-            [invalid_name(f"{V}.configMapKeyRef.key", "b c", names.config_key)],
+            [invalid_name(f"{V}.configMapKeyRef.key", "b c", names.config_key_errors)],
         ),
         ({"valueFrom": {"fileKeyRef": FILE}}, []),
         (
@@ -95,8 +95,8 @@ def test_env_var_name_must_be_printable(name: str, expected: list[Cause]) -> Non
         (
             {"valueFrom": {"fileKeyRef": {"volumeName": "A", "path": "../a", "key": "="}}},
             [
-                invalid_name(f"{V}.fileKeyRef.key", "=", names.env_var_name),
-                invalid_name(f"{V}.fileKeyRef.volumeName", "A", names.dns1123_label),
+                invalid_name(f"{V}.fileKeyRef.key", "=", names.env_var_name_errors),
+                invalid_name(f"{V}.fileKeyRef.volumeName", "A", names.dns1123_label_errors),
                 checks.invalid(f"{V}.fileKeyRef.path", "../a", "must not contain '..'"),
             ],
         ),
@@ -137,7 +137,7 @@ def unconvertible(path: str, problem: str) -> Cause:
         ),
         (
             {"fieldPath": "metadata.labels['a b']"},
-            [invalid_name(f"{V}.fieldRef", "a b", names.qualified_name)],
+            [invalid_name(f"{V}.fieldRef", "a b", names.qualified_name_errors)],
         ),
         (
             {"fieldPath": "metadata.labels"},
@@ -217,7 +217,7 @@ def test_resource_field_ref_in_a_volume_needs_a_container_name() -> None:
         ({"secretRef": {"name": "prefix-"}}, []),
         (
             {"prefix": "=", "secretRef": {"name": "a"}},
-            [invalid_name("c.envFrom[0].prefix", "=", names.env_var_name)],
+            [invalid_name("c.envFrom[0].prefix", "=", names.env_var_name_errors)],
         ),
         (
             {},
@@ -227,7 +227,7 @@ def test_resource_field_ref_in_a_volume_needs_a_container_name() -> None:
             {"configMapRef": {}, "secretRef": {"name": "A"}},
             [
                 checks.required("c.envFrom[0].configMapRef.name"),
-                invalid_name("c.envFrom[0].secretRef.name", "A", names.dns1123_subdomain),
+                invalid_name("c.envFrom[0].secretRef.name", "A", names.dns1123_subdomain_errors),
                 checks.invalid("c.envFrom", "", TOO_MANY),
             ],
         ),

@@ -43,7 +43,7 @@ def errors(probe: Json, kind: str = "livenessProbe") -> list[Cause]:
         ),
         (
             {"tcpSocket": {"port": "a--b"}},
-            [checks.invalid("p.tcpSocket.port", "a--b", *names.port_name("a--b"))],
+            [checks.invalid("p.tcpSocket.port", "a--b", *names.port_name_errors("a--b"))],
         ),
         (
             {"httpGet": {"port": 70000, "scheme": "FTP", "httpHeaders": [{"name": "a b"}]}},

@@ -34,7 +34,10 @@ def errors(limits: Json, requests: Json | None = None) -> list[Cause]:
         ("pods", ["must be a standard resource for containers"]),
         ("storage", ["must be a standard resource for containers"]),
         ("requests.a.b/gpu", ["doesn't follow extended resource name standard"]),
-        ("a b", [*names.qualified_name("a b"), "must be a standard resource for containers"]),
+        (
+            "a b",
+            [*names.qualified_name_errors("a b"), "must be a standard resource for containers"],
+        ),
     ],
 )
 def test_resource_name_must_be_standard_or_qualified(name: str, expected: list[str]) -> None:
@@ -123,7 +126,7 @@ def test_requests_must_not_exceed_limits(
         ),
         (
             [{"name": "gpu", "request": "A"}],
-            [checks.invalid("r.claims[0].request", "A", *names.dns1123_label("A"))],
+            [checks.invalid("r.claims[0].request", "A", *names.dns1123_label_errors("A"))],
         ),
         (
             [{"name": "tpu"}],

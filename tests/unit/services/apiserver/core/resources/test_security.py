@@ -277,7 +277,7 @@ def test_sysctls_are_validated_and_forbidden_in_host_namespaces(
     ("options", "expected"),
     [
         ({"runAsUserName": "CONTOSO\\web user", "gmsaCredentialSpecName": "a.b"}, []),
-        ({"gmsaCredentialSpecName": "A"}, list(names.dns1123_subdomain("A"))),
+        ({"gmsaCredentialSpecName": "A"}, list(names.dns1123_subdomain_errors("A"))),
         ({"gmsaCredentialSpec": "a" * 65537}, ["gmsaCredentialSpec size must be under 64 KiB"]),
         ({"runAsUserName": ""}, ["runAsUserName cannot be an empty string"]),
         ({"runAsUserName": "a\n"}, ["runAsUserName cannot contain control characters"]),

@@ -301,7 +301,7 @@ def test_gateway_status_is_written_once() -> None:
 def test_every_gateway_name_gives_a_distinct_valid_service_name() -> None:
     service_names = {service_name(each) for each in ("a-b", "a.b", "1a", "a" * 253, "a" * 252)}
     assert len(service_names) == 5
-    assert not any(map(names.dns1035_label, service_names))
+    assert not any(map(names.dns1035_label_errors, service_names))
 
 
 LARGE = {"name": "a", "type": "RegularExpression", "value": ".*a.{1000}b"}
