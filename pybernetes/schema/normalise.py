@@ -19,11 +19,12 @@ This runs for each field of each write. Hence the inlined cases, and `__class__ 
 import copy
 from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 from pybernetes.machinery.resource import Json
 
 from . import scalars
+from .pending_problems import PendingProblem, add_wrong_string, prepend_path, wrong_type
 from .spec_cache import SpecCache
 from .types import ABSENT, ZERO, Field, Problem, Scalar, Type
 
@@ -36,7 +37,7 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     """
     if type_.handling is not None:
         return type_.handling.normalise(tree)
-    problems: list[_PendingProblem] = []
+    problems: list[PendingProblem] = []
     skipped = {name: tree[name] for name in unchanged}
     # Many objects have equal specs, such as a ReplicaSet's pods, so normalised specs are cached.
     spec_key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in skipped else None
@@ -60,43 +61,10 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
 _SPECS: Final = SpecCache()
 
 
-class _PendingProblem:
-    """A problem under construction: each enclosing level prepends to its path."""
-
-    __slots__ = ("aborts_decoding", "code", "detail", "expected", "go_path", "path", "struct_name")
-
-    def __init__(self, path: str, code: Literal["unknown", "type", "format"], detail: str) -> None:
-        self.path = path
-        self.code = code
-        self.detail = detail
-        """The message of a format problem, or the JSON type of a value of the wrong type."""
-        self.expected = ""
-        """The Go type that was expected, for a value of the wrong type."""
-        self.struct_name = ""
-        """The name of the innermost struct around the problem."""
-        self.go_path: list[str] = []
-        """The path as Go reports it: without indexes and keys, innermost first."""
-        self.aborts_decoding = False
-        """Whether Go's decoder aborts here, and reports this instead of earlier errors."""
-
-    def finish(self, root: str) -> Problem:
-        """Return the Problem, with Kubernetes' wording."""
-        if self.code == "unknown":
-            return Problem(self.path, "unknown", f'unknown field "{self.path}"')
-        if self.code == "format":
-            return Problem(self.path, "format", self.detail)
-        field_path = ".".join([self.struct_name or root, *reversed(self.go_path)])
-        message = (
-            f"json: cannot unmarshal {self.detail} into Go struct field {field_path}"
-            f" of type {self.expected}"
-        )
-        return Problem(self.path, "type", message)
-
-
 SCHEMA_OR: Final = "schema_or_"
 """The prefix of the JSON forms that are either a schema or something else."""
 
-_Handler = Callable[[Any, list[_PendingProblem]], Any]
+_Handler = Callable[[Any, list[PendingProblem]], Any]
 """Maps a value and the problems found so far to the value to store, or _DROP."""
 _DROP: Final = object()
 
@@ -110,35 +78,6 @@ _GO_NAMES: Final = {
     Scalar.BYTES: "[]uint8",
 }
 _MAGNITUDE_BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
-
-
-def _prepend_path(
-    problems: list[_PendingProblem], start: int, part: str, struct_name: str = ""
-) -> None:
-    """Prepend `part` to the paths of the problems from index `start` on.
-
-    If `part` is a field, `struct_name` names its Go struct. It is empty for an index or a key.
-    """
-    for problem in problems[start:]:
-        separator = "." if problem.path and problem.path[0] != "[" else ""
-        problem.path = f"{part}{separator}{problem.path}"
-        if struct_name:
-            problem.struct_name = problem.struct_name or struct_name
-            problem.go_path.append(part)
-
-
-def _wrong_type(value: Any, expected: str) -> _PendingProblem:
-    if value.__class__ is int or value.__class__ is float:
-        actual = f"number {value}" if expected.startswith("int") else "number"
-    elif value.__class__ is bool:
-        actual = "bool"
-    elif value.__class__ is str:
-        actual = "string"
-    else:
-        actual = "array" if value.__class__ is list else "object"
-    problem = _PendingProblem("", "type", actual)
-    problem.expected = expected
-    return problem
 
 
 @cache
@@ -165,7 +104,7 @@ def _struct_normaliser(type_: Type) -> _Handler:
     struct_name = type_.short_name
     package = type_.version or "v1"
 
-    def run(tree: Any, problems: list[_PendingProblem]) -> Any:
+    def run(tree: Any, problems: list[PendingProblem]) -> Any:
         nonlocal is_ready
         if not is_ready:
             _fill_tables(
@@ -178,7 +117,7 @@ def _struct_normaliser(type_: Type) -> _Handler:
             )
             is_ready = True
         if tree.__class__ is not dict:
-            problems.append(_wrong_type(tree, f"{package}.{struct_name}"))
+            problems.append(wrong_type(tree, f"{package}.{struct_name}"))
             return tree
         dropped_keys: list[str] | None = None
         # A branch that keeps the member ends with `continue`; the others drop it.
@@ -187,21 +126,21 @@ def _struct_normaliser(type_: Type) -> _Handler:
                 if value.__class__ is str and value:
                     continue
                 if value is not None and value != "":
-                    _add_wrong_string(problems, key, value, struct_name)
+                    add_wrong_string(problems, key, value, struct_name)
                     continue
             elif key in strings_kept_if_empty:
                 if value.__class__ is str:
                     continue
                 if value is not None:
-                    _add_wrong_string(problems, key, value, struct_name)
+                    add_wrong_string(problems, key, value, struct_name)
                     continue
             elif (handle := handlers.get(key)) is None:
-                problems.append(_PendingProblem(key, "unknown", ""))
+                problems.append(PendingProblem(key, "unknown", ""))
             elif value is not None:
                 problems_before = len(problems)
                 new = handle(value, problems)
                 if len(problems) != problems_before:
-                    _prepend_path(problems, problems_before, key, struct_name)
+                    prepend_path(problems, problems_before, key, struct_name)
                 if new is value:
                     continue
                 if new is not _DROP:
@@ -229,7 +168,7 @@ def _schema_or_normaliser(type_: Type) -> _Handler:
     schema = next(field.type for field in type_.own_fields if field.type is not None)
     normalise_schema = _normaliser(schema)
 
-    def run(value: Any, problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is dict:
             return normalise_schema(value, problems)
         if type_.json == "schema_or_bool":
@@ -242,20 +181,12 @@ def _schema_or_normaliser(type_: Type) -> _Handler:
                 for index, item in enumerate(value):
                     problems_before = len(problems)
                     normalise_schema(item, problems)
-                    _prepend_path(problems, problems_before, f"[{index}]")
+                    prepend_path(problems, problems_before, f"[{index}]")
         if not is_valid:
-            problems.append(_wrong_type(value, f"v1.{type_.short_name}"))
+            problems.append(wrong_type(value, f"v1.{type_.short_name}"))
         return value
 
     return run
-
-
-def _add_wrong_string(
-    problems: list[_PendingProblem], key: str, value: Any, struct_name: str
-) -> None:
-    problems_before = len(problems)
-    problems.append(_wrong_type(value, "string"))
-    _prepend_path(problems, problems_before, key, struct_name)
 
 
 def _fill_tables(
@@ -342,7 +273,7 @@ def _field_handler(field: Field) -> _Handler:
     if not _drops_zero(field):
         return handle_item
 
-    def drop_if_zero(value: Any, problems: list[_PendingProblem]) -> Any:
+    def drop_if_zero(value: Any, problems: list[PendingProblem]) -> Any:
         return handle_item(value, problems) or _DROP
 
     return drop_if_zero
@@ -371,9 +302,9 @@ def _item_handler(field: Field) -> _Handler:
     python_type = _PYTHON_TYPES[field.scalar]
     go_name = _GO_NAMES[field.scalar]
 
-    def check(value: Any, problems: list[_PendingProblem]) -> Any:
+    def check(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is not python_type:
-            problems.append(_wrong_type(value, go_name))
+            problems.append(wrong_type(value, go_name))
         return value
 
     return check
@@ -384,35 +315,35 @@ def _integer_handler(scalar: Scalar) -> _Handler:
     low = -high
     go_name = _GO_NAMES[scalar]
 
-    def check(value: Any, problems: list[_PendingProblem]) -> Any:
+    def check(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is not int:
             if value.__class__ is not float or not value.is_integer():
-                problems.append(_wrong_type(value, go_name))
+                problems.append(wrong_type(value, go_name))
                 return value
             value = int(value)
         if not low <= value < high:
-            problems.append(_wrong_type(value, go_name))
+            problems.append(wrong_type(value, go_name))
         return value
 
     return check
 
 
-def _check_double(value: Any, problems: list[_PendingProblem]) -> Any:
+def _check_double(value: Any, problems: list[PendingProblem]) -> Any:
     if value.__class__ is not float and value.__class__ is not int:
-        problems.append(_wrong_type(value, _GO_NAMES[Scalar.DOUBLE]))
+        problems.append(wrong_type(value, _GO_NAMES[Scalar.DOUBLE]))
     return value
 
 
 def _form_handler(canonical: Callable[[Any], Any], *, aborts_decoding: bool = False) -> _Handler:
     """Return the handler of a value with a special JSON form, such as a quantity or a time."""
 
-    def run(value: Any, problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[PendingProblem]) -> Any:
         try:
             result = canonical(value)
         except scalars.NotOfType as error:
-            problems.append(_wrong_type(value, str(error)))
+            problems.append(wrong_type(value, str(error)))
         except ValueError as error:
-            problems.append(_PendingProblem("", "format", str(error)))
+            problems.append(PendingProblem("", "format", str(error)))
         else:
             return _DROP if result is None else result
         problems[-1].aborts_decoding = aborts_decoding
@@ -432,16 +363,16 @@ def _zero_factory(field: Field) -> Callable[[], Any]:
 
 
 def _string_list_handler(keeps_empty: bool) -> _Handler:
-    def run(value: Any, problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is not list:
-            problems.append(_wrong_type(value, "[]string"))
+            problems.append(wrong_type(value, "[]string"))
         elif value:
             for index, item in enumerate(value):
                 if item.__class__ is not str:
                     if item is None:
                         value[index] = ""
                     else:
-                        _add_wrong_string(problems, f"[{index}]", item, struct_name="")
+                        add_wrong_string(problems, f"[{index}]", item, struct_name="")
         elif not keeps_empty:
             return _DROP
         return value
@@ -452,9 +383,9 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
 def _list_handler(
     handle_item: _Handler, make_zero: Callable[[], Any], keeps_empty: bool, go_name: str
 ) -> _Handler:
-    def run(value: Any, problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is not list:
-            problems.append(_wrong_type(value, f"[]{go_name}"))
+            problems.append(wrong_type(value, f"[]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
@@ -464,7 +395,7 @@ def _list_handler(
             if new is not old:
                 value[index] = new
             if len(problems) != problems_before:
-                _prepend_path(problems, problems_before, f"[{index}]")
+                prepend_path(problems, problems_before, f"[{index}]")
         return value
 
     return run
@@ -476,9 +407,9 @@ def _map_handler(field: Field, handle_item: _Handler) -> _Handler:
     go_name = _go_name(field)
     unchanged_class = _PYTHON_TYPES.get(field.scalar)
 
-    def run(value: Any, problems: list[_PendingProblem]) -> Any:
+    def run(value: Any, problems: list[PendingProblem]) -> Any:
         if value.__class__ is not dict:
-            problems.append(_wrong_type(value, f"map[string]{go_name}"))
+            problems.append(wrong_type(value, f"map[string]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
@@ -490,7 +421,7 @@ def _map_handler(field: Field, handle_item: _Handler) -> _Handler:
             if new is not old:
                 value[key] = new
             if len(problems) != problems_before:
-                _prepend_path(problems, problems_before, key)
+                prepend_path(problems, problems_before, key)
         return value
 
     return run
