@@ -7,7 +7,7 @@ start.
 To follow a request such as `kubectl apply`, read these modules in order:
 
 1. `http/server.py` receives it, and `http/handler.py` authenticates, queues, authorizes and routes
-   it. For gRPC, `servicers/gate.py` and `servicers/objects.py` do the same.
+   it to `http/verbs.py`. For gRPC, `servicers/gate.py` and `servicers/objects.py` do the same.
 2. `operations.py` decodes the body, and chooses the code for the verb and subresource.
 3. `writing/registry.py` runs admission, defaulting and validation.
 4. `writing/transact.py` commits the result to the store.
