@@ -94,10 +94,11 @@ def _google_status(error: ApiError, code: grpc.StatusCode, message: str, bytes_m
     bytes_left = bytes_max - status.ByteSize() - type_url_bytes
     violations = pb.BadRequest()
     for cause in causes:
+        # The Status of an extension API server may have nulls.
         violations.field_violations.add(
-            field=_truncate(cause.get("field", "")),
-            description=_truncate(cause.get("message", "")),
-            reason=_truncate(cause.get("reason", "")),
+            field=_truncate(cause.get("field") or ""),
+            description=_truncate(cause.get("message") or ""),
+            reason=_truncate(cause.get("reason") or ""),
         )
         if violations.ByteSize() > bytes_left:
             del violations.field_violations[-1]
