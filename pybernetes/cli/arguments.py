@@ -147,7 +147,9 @@ def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
 
 
 def _is_running(directory: Path) -> bool:
-    if run_dir.locked_by(directory / "run") is not None or run_dir.running_pids(directory / "run"):
+    if run_dir.supervisor_pid(directory / "run") is not None or run_dir.running_pids(
+        directory / "run"
+    ):
         return True
     if not data_dirs.is_in_docker(directory):
         return False
@@ -235,7 +237,7 @@ def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
 def running_cluster(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if its supervisor or any service runs. Raises ClusterError."""
     spec = existing_cluster(arguments)
-    if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):
+    if run_dir.supervisor_pid(spec.run) is None and not run_dir.running_pids(spec.run):
         raise NotRunningError(
             f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`"
         )

@@ -95,7 +95,7 @@ def _down_with_spec(arguments: argparse.Namespace) -> None:
         purge(directory)
         print("The duplicate is deleted.")
         return
-    was_running = run_dir.locked_by(spec.run) is not None
+    was_running = run_dir.supervisor_pid(spec.run) is not None
     stop(spec, remove_pods=arguments.purge)
     if arguments.purge:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():

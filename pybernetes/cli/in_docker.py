@@ -95,7 +95,7 @@ def _doctor(container: Container, arguments: argparse.Namespace, inner_argv: lis
 
         return report.run(None, arguments.outside, as_json=arguments.json)
     container.run(inner_argv)
-    if not run_dir.locked_by(container.directory / "run"):  # the forwarder holds this lock
+    if not run_dir.supervisor_pid(container.directory / "run"):  # the forwarder holds this lock
         raise ClusterError(NO_FORWARDER_MESSAGE)
     return 0
 
@@ -112,7 +112,7 @@ def _status(container: Container, arguments: argparse.Namespace, inner_argv: lis
             output += line
     except Failed as failure:
         code = failure.code
-    is_forwarding = run_dir.locked_by(container.directory / "run") is not None
+    is_forwarding = run_dir.supervisor_pid(container.directory / "run") is not None
     moved_ports = ports.moved(container.directory) if is_forwarding else {}
     if arguments.json and output.startswith("{"):
         docker_status = {

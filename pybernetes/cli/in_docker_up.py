@@ -255,7 +255,7 @@ def _run_until_up(container: Container, command: Sequence[str]) -> None:
 def _ensure_forwarder(container: Container, *, must_restart: bool) -> ClusterSpec:
     """Make the cluster reachable from the host, with a current kubeconfig; return its spec."""
     directory = container.directory
-    if must_restart or not run_dir.locked_by(directory / "run"):  # a forwarder holds this lock
+    if must_restart or not run_dir.supervisor_pid(directory / "run"):  # a forwarder holds this lock
         stop_forwarder(directory)
         _start_forwarder(container)
     spec = data_dirs.mirrored(directory)
@@ -305,7 +305,7 @@ def _start_forwarder(container: Container) -> None:
 
 def stop_forwarder(directory: Path) -> None:
     """Stop the port forwarder and wait until it has released its ports."""
-    if pid := run_dir.locked_by(directory / "run"):
+    if pid := run_dir.supervisor_pid(directory / "run"):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
         with (directory / "run/lock").open() as lock:

@@ -64,7 +64,7 @@ def _install(arguments: argparse.Namespace) -> int:
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
 
     # The service must get the environment with which the cluster runs.
-    supervisor_pid = run_dir.locked_by(spec.run)
+    supervisor_pid = run_dir.supervisor_pid(spec.run)
     supervisor_environ = {}
     if supervisor_pid is not None:
         launch.refuse_other_settings(spec, os.environ)

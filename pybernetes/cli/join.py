@@ -209,7 +209,7 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
 
 def _stop_if_settings_changed(before: ClusterSpec) -> None:
     """Stop the supervisor of a machine that has rejoined with different settings."""
-    supervisor_pid = run_dir.locked_by(before.run)
+    supervisor_pid = run_dir.supervisor_pid(before.run)
     after = load(before.data_dir)
     if after is None or after == before:
         return

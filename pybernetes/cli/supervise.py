@@ -36,7 +36,7 @@ def _supervise(arguments: argparse.Namespace) -> int:
         existing_cluster(arguments)  # raises before the lock would create a directory
         directory_lock.acquire(data_dir(arguments))  # the supervisor releases it
     saved = existing_cluster(arguments)
-    if (supervisor_pid := run_dir.locked_by(saved.run)) is not None:
+    if (supervisor_pid := run_dir.supervisor_pid(saved.run)) is not None:
         if not arguments.systemd:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
         launch.hand_over(saved, supervisor_pid)

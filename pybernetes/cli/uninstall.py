@@ -28,7 +28,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
         return 0
     service.require_root_only(directory)
     directory_lock.acquire(directory)  # keeps the service from starting again
-    supervisor = run_dir.locked_by(directory / "run")
+    supervisor = run_dir.supervisor_pid(directory / "run")
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     # The new supervisor inherits the service's variables, unless the user has set them too.
     os.environ.update({**service.saved_environment(directory), **os.environ})

@@ -160,7 +160,7 @@ def _up(arguments: argparse.Namespace) -> int:
         spec = _start_cluster(arguments, overrides)
     except KeyboardInterrupt:
         saved = load(directory)
-        if saved is not None and run_dir.locked_by(saved.run) is not None:
+        if saved is not None and run_dir.supervisor_pid(saved.run) is not None:
             note = "\nThe cluster is still starting; stop it with `pybernetes down`."
             print(hints.for_cluster(note, directory), file=sys.stderr)
         raise

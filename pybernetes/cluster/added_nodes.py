@@ -70,7 +70,7 @@ class Supervised:
 
         A new one reads them anyway.
         """
-        if supervisor_pid := run_dir.locked_by(self._spec.run):
+        if supervisor_pid := run_dir.supervisor_pid(self._spec.run):
             os.kill(supervisor_pid, signal.SIGUSR1)
 
     async def wait_stopped(self, names: Collection[str]) -> None:

@@ -63,7 +63,7 @@ def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
 def _remove_stale(spec: ClusterSpec) -> None:
     """Delete the socket file that a dead supervisor has left behind."""
     with socket.socket(socket.AF_UNIX) as probe, _address(spec) as address:
-        if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.locked_by(spec.run):
+        if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.supervisor_pid(spec.run):
             os.unlink(address)
 
 

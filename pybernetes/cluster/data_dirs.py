@@ -206,4 +206,4 @@ def _inspect(directory: Path) -> Found:
         spec = cluster_in(directory)
     except ClusterError:
         spec = None
-    return Found(_name_of(directory), directory, spec, run_dir.locked_by(directory / "run"))
+    return Found(_name_of(directory), directory, spec, run_dir.supervisor_pid(directory / "run"))

@@ -140,5 +140,5 @@ def _require_supervisor(spec: ClusterSpec) -> None:
     """Refuse to wait for a service that nothing will restart."""
     if not launch.exists(spec):  # the cluster runs inside a test's process, without a supervisor
         return
-    if run_dir.locked_by(spec.run) is None:
+    if run_dir.supervisor_pid(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")

@@ -87,7 +87,7 @@ def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restrict
 def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     """Return a restriction if a running cluster lacks the namespaces that it would get now."""
     # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
-    supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
+    supervisor = run_dir.supervisor_pid(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
     lacks_namespaces = lacks_profile or recorded_network_failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():

@@ -24,7 +24,7 @@ class DisplacedError(ClusterError):
         """`cause` is a clause of the message that says when the directory was moved or copied."""
         has_original = _have_same_ca(directory, recorded)
         # If a running cluster holds this directory's lock, the directory is not the copy.
-        self.is_duplicate = has_original and not run_dir.locked_by(directory / "run")
+        self.is_duplicate = has_original and not run_dir.supervisor_pid(directory / "run")
         new = shlex.quote(str(directory))
         old = shlex.quote(str(recorded))
         if self.is_duplicate:

@@ -48,9 +48,9 @@ def lock(run: Path) -> None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             break
         except BlockingIOError as error:
-            # `locked_by` tests the lock by taking it for a moment. If no supervisor holds the lock,
-            # we have only collided with such a test in another process, and try again.
-            if locked_by(run) is not None:
+            # `supervisor_pid` tests the lock by taking it for a moment. If no supervisor holds the
+            # lock, we have only collided with such a test in another process, and try again.
+            if supervisor_pid(run) is not None:
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))
@@ -111,8 +111,11 @@ def close_inherited_lock() -> None:
     _lock_descriptors.clear()
 
 
-def locked_by(run: Path) -> int | None:
-    """Return the pid of the running supervisor, or None."""
+def supervisor_pid(run: Path) -> int | None:
+    """Return the pid of the supervisor that holds the lock, or None.
+
+    For a cluster in Docker, the forwarder on the host holds it instead.
+    """
     try:
         descriptor = os.open(run / "lock", os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:

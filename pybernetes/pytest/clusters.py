@@ -401,7 +401,7 @@ def _stop(spec: ClusterSpec) -> None:
     if it does not is `pybernetes down` run, which is slow to start.
     """
     run_dir.discard_pods(spec.run)  # asks for pods to be killed and removed, which is quicker
-    supervisor_pid = run_dir.locked_by(spec.run)
+    supervisor_pid = run_dir.supervisor_pid(spec.run)
     if not run_dir.end_supervisor(spec.run, supervisor_pid, STOP_TIMEOUT_S):
         service_faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)  # deletes the record that the cluster is up

@@ -75,7 +75,7 @@ def first_starts(title: str, clusters: list[LocalCluster]) -> None:
 def physical_mib(cluster: LocalCluster) -> float:
     """Count physical pages: PSS would favour the libraries that this process also maps."""
     assert os.geteuid() == 0, "only root can read page frame numbers"
-    pids = process_tree(run_dir.locked_by(cluster.data_dir / "run"))
+    pids = process_tree(run_dir.supervisor_pid(cluster.data_dir / "run"))
     pages = set().union(*(resident_pages(Path(f"/proc/{pid}")) for pid in pids))
     return len(pages) * PAGE_BYTES / MIB
 

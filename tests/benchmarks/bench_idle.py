@@ -161,7 +161,7 @@ def main() -> None:
             side.kubectl("create", "-f", "-", stdin=manifests())
         act_as_kubelet(plane)
         ours = {name: process["pid"] for name, process in cluster.processes().items()}
-        ours["supervisor"] = run_dir.locked_by(cluster.spec.run)
+        ours["supervisor"] = run_dir.supervisor_pid(cluster.spec.run)
         rest(plane, WARM_UP_S, arguments.renewal_s)
         rounds = []
         for _ in range(arguments.rounds):

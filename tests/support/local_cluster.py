@@ -144,7 +144,7 @@ class LocalCluster:
     def memory_mib(self, field: str = "Pss") -> dict[str, float]:
         """Return the memory of each process, including the supervisor."""
         pids = {name: process["pid"] for name, process in self.processes().items()}
-        pids["supervisor"] = run_dir.locked_by(self.data_dir / "run")
+        pids["supervisor"] = run_dir.supervisor_pid(self.data_dir / "run")
         return {name: memory_mib(pid, field) for name, pid in pids.items()}
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> int:

@@ -44,7 +44,7 @@ def _processes(spec: ClusterSpec) -> set[int]:
     every = [int(each.name) for each in Path("/proc").glob("[0-9]*")]
     shims = (pid for pid in every if f"{spec.data_dir}/nodes/" in _read(pid, "cmdline"))
     pids = {*run_dir.running_pids(spec.run).values(), *shims, *_engine_pids(spec)}
-    pids |= {pid for pid in (run_dir.locked_by(spec.run),) if pid}
+    pids |= {pid for pid in (run_dir.supervisor_pid(spec.run),) if pid}
     parents = {pid: "".join(_read(pid, "stat").rpartition(")")[2].split()[1:2]) for pid in every}
     while children := {pid for pid, parent in parents.items() if int(parent or 0) in pids} - pids:
         pids |= children

@@ -179,7 +179,7 @@ def _has_local_address(spec: ClusterSpec) -> bool:
 
 
 def _refuse_running(spec: ClusterSpec) -> None:
-    if run_dir.locked_by(spec.run) is not None or run_dir.running_pids(spec.run):
+    if run_dir.supervisor_pid(spec.run) is not None or run_dir.running_pids(spec.run):
         raise ClusterError(
             f"{spec.data_dir}: this cluster is running; stop it with `pybernetes down` first"
         )

@@ -121,7 +121,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         closing(_ArchiveBuilder(spec, file, archive.FORMAT_WITH_PARTS)) as builder,
     ):
         paused, paused_s = asyncio.run(copy_objects_and_volumes(builder))
-        if is_down and run_dir.locked_by(spec.run) is not None:
+        if is_down and run_dir.supervisor_pid(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
         unsaved = outside.volumes(builder.volume_records, spec)
         if runtime == "process":
@@ -145,7 +145,7 @@ def _require_directories(spec: ClusterSpec, records: Iterable[KeyValue]) -> None
 
 def is_down(spec: ClusterSpec) -> bool:
     """Return whether none of a cluster's services runs."""
-    return run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
+    return run_dir.supervisor_pid(spec.run) is None and not run_dir.running_pids(spec.run)
 
 
 def _was_killed(spec: ClusterSpec) -> bool:

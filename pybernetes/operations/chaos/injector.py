@@ -266,7 +266,7 @@ class Injector:
         """If no supervisor is running, retry `pybernetes up` until one is, or give up."""
         deadline_s = time.monotonic() + RECOVERY_TIMEOUT_S
         async with self._restart_lock:
-            while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
+            while launch.exists(self._spec) and run_dir.supervisor_pid(self._spec.run) is None:
                 try:
                     await asyncio.to_thread(
                         service_faults.resume, self._spec, SUPERVISOR, self._command

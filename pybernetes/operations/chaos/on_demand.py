@@ -15,7 +15,7 @@ def kill(spec: ClusterSpec, name: str) -> None:
     """Kill a process, and say what happens next. Raises ClusterError."""
     service_faults.wait_running(spec, name)
     pid = service_faults.kill(spec, name)
-    if run_dir.locked_by(spec.run) is None:
+    if run_dir.supervisor_pid(spec.run) is None:
         sequel = "Nothing restarts the services until you run `pybernetes up`."
     else:
         sequel = "The supervisor restarts it."

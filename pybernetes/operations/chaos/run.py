@@ -59,7 +59,7 @@ def run(spec: ClusterSpec, options: Options) -> int:
         service_faults.check_target(spec, target)
     if DISK in options.faults:
         service_faults.check_disk(spec.data_dir)
-    if run_dir.locked_by(spec.run) is None:
+    if run_dir.supervisor_pid(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
     with crashes.collecting(spec.run / crashes.LINK) as crash_reports:
         try:

@@ -105,7 +105,7 @@ def resume(spec: ClusterSpec, name: str, command: Sequence[str] = PYBERNETES) ->
     `command` is how to run `pybernetes`.
     """
     thaw(spec, name)
-    if name == SUPERVISOR and run_dir.locked_by(spec.run) is None:
+    if name == SUPERVISOR and run_dir.supervisor_pid(spec.run) is None:
         run("up", f"--data-dir={spec.data_dir}", command=command)
 
 
@@ -150,7 +150,9 @@ def _send_signal(spec: ClusterSpec, name: str, signal_number: int) -> int:
 
 def _pid(spec: ClusterSpec, name: str) -> int | None:
     """Return a process's PID, or None. The supervisor is whoever locks the run directory."""
-    return run_dir.locked_by(spec.run) if name == SUPERVISOR else run_dir.pid_of(spec.run, name)
+    return (
+        run_dir.supervisor_pid(spec.run) if name == SUPERVISOR else run_dir.pid_of(spec.run, name)
+    )
 
 
 def check_disk(directory: Path) -> None:

@@ -106,7 +106,7 @@ async def _main() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     await asyncio.start_server(_serve, "0.0.0.0", tunnel.PORT, backlog=tunnel.BACKLOG)
     await stopping.wait()
-    if supervisor_pid := run_dir.locked_by(data_dirs.home() / "run"):
+    if supervisor_pid := run_dir.supervisor_pid(data_dirs.home() / "run"):
         await asyncio.to_thread(run_dir.end, [supervisor_pid], STOP_TIMEOUT_S)
 
 

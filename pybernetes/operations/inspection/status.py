@@ -31,7 +31,7 @@ _STATE_BY_FAULT = {Kind.STOP: "powered-off", Kind.PAUSE: "paused", Kind.ISOLATE:
 
 def observe(spec: ClusterSpec) -> Status | None:
     """Return the state of the cluster's processes and of its supervisor; None if it is down."""
-    supervisor_pid = run_dir.locked_by(spec.run)
+    supervisor_pid = run_dir.supervisor_pid(spec.run)
     status = None if supervisor_pid is None else _query_supervisor(spec)
     if status is not None:
         status.pop("exit_codes", None)  # only for the kind emulation; users get a row's `detail`
@@ -39,7 +39,9 @@ def observe(spec: ClusterSpec) -> Status | None:
         runs_installed_code = launch.read(spec).code == code_version.installed()
         state = "running" if runs_installed_code else "outdated"
         return {**status, "supervisor": {"state": state, "pid": supervisor_pid}}
-    supervisor_pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query
+    supervisor_pid = run_dir.supervisor_pid(
+        spec.run
+    )  # again, since it may have exited during the query
     running_pids = run_dir.running_pids(spec.run)
     if supervisor_pid is None and not running_pids:
         return None

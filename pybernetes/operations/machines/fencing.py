@@ -104,7 +104,7 @@ class Fence:
             save_fence(current, epoch.server, epoch.number)
         except OSError as error:  # a read-only disk must not leave a second cluster running
             log.error("cannot record that; killing the supervisor", error=str(error))
-            if supervisor_pid := run_dir.locked_by(spec.run):
+            if supervisor_pid := run_dir.supervisor_pid(spec.run):
                 run_dir.end([supervisor_pid], grace_s=0)
         self.known = epoch
         enforce(spec)
@@ -131,7 +131,7 @@ def enforce(spec: ClusterSpec) -> None:
 
     Without a supervisor, the processes are killed directly.
     """
-    if supervisor_pid := run_dir.locked_by(spec.run):
+    if supervisor_pid := run_dir.supervisor_pid(spec.run):
         os.kill(supervisor_pid, signal.SIGUSR1)
     else:
         local.kill_control_plane(spec)

@@ -146,7 +146,7 @@ def rejoin_command(server: str) -> str:
 def stop_removed(spec: ClusterSpec) -> None:
     """Stop a machine that was removed, and its pods: they may have been started elsewhere."""
     (spec.data_dir / REMOVED).touch()
-    if supervisor_pid := run_dir.locked_by(spec.run):
+    if supervisor_pid := run_dir.supervisor_pid(spec.run):
         os.kill(supervisor_pid, signal.SIGTERM)
 
 

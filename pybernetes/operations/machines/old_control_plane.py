@@ -21,7 +21,7 @@ def stop(spec: ClusterSpec) -> None:
 
     Pods keep running. The next `pybernetes up` replaces the cluster's remaining processes.
     """
-    if (supervisor_pid := run_dir.locked_by(spec.run)) is not None:
+    if (supervisor_pid := run_dir.supervisor_pid(spec.run)) is not None:
         launch.hand_over(spec, supervisor_pid)
         run_dir.end([supervisor_pid], grace_s=0)  # on SIGTERM it would stop the pods
     local.kill_control_plane(spec, plan.MACHINE)

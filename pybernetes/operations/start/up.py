@@ -123,7 +123,7 @@ def _must_start_before_shrinking(
 
     Only a running cluster can tell whether its pods still fit.
     """
-    if saved is None or request.force or run_dir.locked_by(spec.run) is not None:
+    if saved is None or request.force or run_dir.supervisor_pid(spec.run) is not None:
         return False
     return _shrinks_nodes(spec, saved, request.overrides)
 
@@ -135,7 +135,7 @@ def _start_or_update(
     reserved: Sequence[socket.socket],
 ) -> ClusterSpec:
     """Bring the cluster from `saved` to `spec`, and wait until it is ready."""
-    supervisor_pid = run_dir.locked_by(spec.run)
+    supervisor_pid = run_dir.supervisor_pid(spec.run)
     if saved and _changes_host_network(spec, saved) and launch.exists(spec):
         _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
     if saved and supervisor_pid is not None:

@@ -30,7 +30,7 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
 
 def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
     """Have the supervisor stop the cluster, or do that in its place."""
-    supervisor = run_dir.locked_by(spec.run)
+    supervisor = run_dir.supervisor_pid(spec.run)
     if remove_pods:
         run_dir.discard_pods(spec.run)
     elif supervisor and not launch.is_current(spec):
@@ -40,7 +40,7 @@ def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
         supervisor = None
     if systemd.stop(spec.data_dir):
         # The cluster was a systemd service. See whether a supervisor still holds its lock.
-        supervisor = run_dir.locked_by(spec.run)
+        supervisor = run_dir.supervisor_pid(spec.run)
     is_clean = run_dir.end_supervisor(spec.run, supervisor, STOP_TIMEOUT_S)
     if not is_clean or (remove_pods and cleanup.has_pods(spec)):
         cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
@@ -70,7 +70,7 @@ def wait_until_stopped(directory: Path) -> None:
     supervisor keeps its lock until the kernel has freed its memory.
     """
     run = directory / "run"
-    supervisor = run_dir.locked_by(run)
+    supervisor = run_dir.supervisor_pid(run)
     if not supervisor:
         return
     if not (run_dir.is_stopping(run) or is_killed(supervisor)):

@@ -106,7 +106,10 @@ def before_up(directory: Path, owner: int | None) -> None:
     require_root_only(directory)
     # The service cannot be started if this process holds the directory's lock already, because it
     # would wait for that lock.
-    if not directory_lock.is_held(directory) and run_dir.locked_by(directory / "run") is not None:
+    if (
+        not directory_lock.is_held(directory)
+        and run_dir.supervisor_pid(directory / "run") is not None
+    ):
         systemctl("start", unit_file.name)  # no effect if it is active
 
 
@@ -129,7 +132,7 @@ def restart(spec: ClusterSpec, unit_file: Path) -> int:
         systemctl("restart", unit_file.name)  # unlike `start`, it does not wait for RestartSec
     except ClusterError as error:
         raise ClusterError(f"{error}\nLog: journalctl -u {unit_file.name}") from error
-    if (pid := run_dir.locked_by(spec.run)) is None:
+    if (pid := run_dir.supervisor_pid(spec.run)) is None:
         raise ClusterError(f"the supervisor has exited; see {spec.logs / 'supervisor.log'}")
     return pid
 

@@ -91,7 +91,9 @@ def test_a_stopped_cluster_is_left_alone(home):
 @pytest.mark.parametrize("kills_trial", [False, True])
 def test_a_killed_doctor_leaves_nothing(home, kills_trial):
     def supervisors() -> list[int]:
-        return [pid for each in trials(home) if (pid := run_dir.locked_by(each / "cluster/run"))]
+        return [
+            pid for each in trials(home) if (pid := run_dir.supervisor_pid(each / "cluster/run"))
+        ]
 
     command = (*as_non_root(), *DOCTOR)
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as doctor:

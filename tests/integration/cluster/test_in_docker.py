@@ -191,7 +191,7 @@ def check_commands(host):
     host.run("rotate", "finish", "--force")
     until(lambda: machine.attempt("kubectl", "get", "nodes").returncode, 0)
 
-    machine.kill(run_dir.locked_by(machine.data_dir / "run"))
+    machine.kill(run_dir.supervisor_pid(machine.data_dir / "run"))
     until(lambda: json.loads(host.run("list", "--json"))[0]["state"], "unsupervised")
     assert "ports are not forwarded" in host.attempt("status").stdout
     host.run("up", "--nodes=2")
@@ -248,7 +248,7 @@ def check_deleted_directory(host):
     until(lambda: machine.run(*running), "")
 
     host.create("--name=wiped")
-    machine.kill(run_dir.locked_by(directory / "run"))
+    machine.kill(run_dir.supervisor_pid(directory / "run"))
     machine.run("rm", "-r", directory)
     assert f"docker volume rm {name}" in host.run("down", "--purge", "--name=wiped")
     assert machine.run(*running) == ""

@@ -40,7 +40,7 @@ def start_with_a_pod(cluster):
 
 
 def supervisor_of(cluster):
-    return run_dir.locked_by(cluster.data_dir / "run")
+    return run_dir.supervisor_pid(cluster.data_dir / "run")
 
 
 def wipe(cluster):

@@ -38,7 +38,7 @@ def test_long_commands_report_what_they_wait_for(tmp_path):
         agent = cluster.kill("node-1", signal.SIGSTOP)
         saved = output_once_reported("pausing the pods.*", agent, "save", tmp_path / "saved.tar")
         assert saved.startswith("Saved")
-        os.kill(supervisor := run_dir.locked_by(cluster.spec.run), signal.SIGSTOP)
+        os.kill(supervisor := run_dir.supervisor_pid(cluster.spec.run), signal.SIGSTOP)
         assert "is up" in output_once_reported("starting the cluster", supervisor, "up")
         start("backup", backup := tmp_path / "backup.tar.gz", stream=None).wait()
         cluster.down()

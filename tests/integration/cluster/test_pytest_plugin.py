@@ -163,7 +163,7 @@ def test_killed_pytest_run_leaks_no_processes(pytester: pytest.Pytester) -> None
     ) as run:
         assert run.stdout is not None
         directory = Path(next(line for line in run.stdout if line.startswith("/")).strip())
-        supervisor = run_dir.locked_by(directory)
+        supervisor = run_dir.supervisor_pid(directory)
         run.send_signal(signal.SIGKILL)
     assert supervisor is not None
     assert wait_gone(supervisor, 20)

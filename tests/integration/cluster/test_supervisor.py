@@ -85,7 +85,7 @@ def test_services_killed_together_are_all_restarted(shared):
 
 
 def test_polling_the_status_leaks_no_descriptors(shared):
-    descriptors = f"/proc/{run_dir.locked_by(shared.spec.run)}/fd"
+    descriptors = f"/proc/{run_dir.supervisor_pid(shared.spec.run)}/fd"
     before = len(os.listdir(descriptors))
     for _ in range(100):
         next(control.statuses(shared.spec, 30))
@@ -138,7 +138,7 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
         assert container_of(cluster) == container
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]  # no token: the plugin is still disabled
-        run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # simulate a reboot
+        run_dir.end([run_dir.supervisor_pid(cluster.spec.run)], 60)  # simulate a reboot
         cluster.up()
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]
@@ -182,7 +182,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
         running(LocalCluster(disk / "c", runtime="fake")) as cluster,
     ):
         cluster.kubectl("create", "configmap", "kept")
-        supervisor = run_dir.locked_by(cluster.spec.run)
+        supervisor = run_dir.supervisor_pid(cluster.spec.run)
         with service_faults.DiskFiller(disk) as filler:
             filler.fill()
             for log in cluster.spec.logs.iterdir():  # leave no space even in the last block
@@ -195,7 +195,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
             launch.forget(cluster.spec)  # simulate a cluster started by an earlier release
             filler.fill()
             assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
-        assert run_dir.locked_by(cluster.spec.run) == supervisor
+        assert run_dir.supervisor_pid(cluster.spec.run) == supervisor
         for name in cluster.processes():
             states_until(cluster, name, state="ready")
         cluster.kubectl("create", "configmap", "again")

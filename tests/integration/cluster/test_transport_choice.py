@@ -35,7 +35,7 @@ def assert_runs_on(cluster: LocalCluster, transport: str) -> None:
     used = {name: transport_of(process["pid"]) for name, process in cluster.processes().items()}
     assert used == dict.fromkeys(used, transport)
     assert cluster.spec.transport == transport
-    supervisor = run_dir.locked_by(cluster.spec.run)
+    supervisor = run_dir.supervisor_pid(cluster.spec.run)
     assert os.listdir(f"/proc/{supervisor}/task") == [str(supervisor)]
 
 

@@ -88,7 +88,7 @@ def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> No
         first = pids_of(cluster)
         cluster.up()
         assert pids_of(cluster) == first
-        supervisor = run_dir.locked_by(cluster.data_dir / "run")
+        supervisor = run_dir.supervisor_pid(cluster.data_dir / "run")
         assert supervisor is not None
         os.kill(supervisor, signal.SIGKILL)
         assert wait_gone(supervisor, 10)
@@ -201,7 +201,7 @@ def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with subprocess.Popen(["sleep", "900"]) as owner:
         run(*cluster.up_command, f"--owner={owner.pid}")
-        supervisor = run_dir.locked_by(cluster.data_dir / "run")
+        supervisor = run_dir.supervisor_pid(cluster.data_dir / "run")
         assert supervisor is not None
         owner.kill()
     assert wait_gone(supervisor, 30)
@@ -243,7 +243,7 @@ def test_a_process_that_cannot_start_is_reported_with_its_reason(tmp_path: Path)
             file.write_bytes(b"\xff" * file.stat().st_size)
     message = failing("up", f"--data-dir={cluster.data_dir}", "--timeout=60")
     assert "store-1 failed to start: exited with 1" in message
-    assert run_dir.locked_by(cluster.data_dir / "run") is None
+    assert run_dir.supervisor_pid(cluster.data_dir / "run") is None
 
 
 def test_nodes_with_the_fake_runtime_need_no_network(tmp_path: Path) -> None:

@@ -261,7 +261,7 @@ def test_node_networks_outlive_a_killed_process(lab: Lab, process: str):
     before = lab.namespaces()
     directory = lab.spec.run
     is_supervisor = process == "supervisor"
-    pid = run_dir.locked_by(directory) if is_supervisor else run_dir.pid_of(directory, process)
+    pid = run_dir.supervisor_pid(directory) if is_supervisor else run_dir.pid_of(directory, process)
     assert pid
     run_dir.end([pid], grace_s=0)
     lab.up()

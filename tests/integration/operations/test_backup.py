@@ -247,7 +247,7 @@ def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_
         pybernetes(cluster, "up", f"--backup-to={destination}")
         until(lambda: backup_history.read(cluster.spec).scheduled_time)
         (first,) = destination.iterdir()
-        run_dir.end([run_dir.locked_by(cluster.spec.run)], 0)
+        run_dir.end([run_dir.supervisor_pid(cluster.spec.run)], 0)
         cluster.up()
         assert f"{first}\nBackups:      every 12h to {destination}" in pybernetes(cluster, "status")
         shutil.rmtree(destination)

@@ -33,7 +33,7 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
         run(*cluster.up_command, "--certificate-lifetime=20s")
         spec = cluster.spec
         start_pod(cluster, "first")
-        supervisor = run_dir.locked_by(spec.run)
+        supervisor = run_dir.supervisor_pid(spec.run)
         pids = {name: each["pid"] for name, each in cluster.processes().items()}
         os.kill(supervisor, signal.SIGSTOP)  # as on a suspended machine, nothing is renewed
         try:

@@ -310,7 +310,7 @@ def test_a_stopped_cluster_is_saved_and_bad_archives_leave_nothing(stack, tmp_pa
     original.up("--runtime=fake", "--nodes=2", f"--api-port={free_port()}")
     original.local.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
     pid_files = original.local.spec.run
-    run_dir.end([run_dir.locked_by(pid_files)], 0)
+    run_dir.end([run_dir.supervisor_pid(pid_files)], 0)
     run_dir.end(run_dir.running_pids(pid_files).values(), 0)
     with pytest.raises(AssertionError, match="services were killed"):
         original.run("save", tmp_path / "saved.tar")

@@ -19,7 +19,7 @@ def pids(spec: ClusterSpec) -> dict[str, int]:
     """Return the pid of each process; 0 for one that is down."""
     return {
         name: (
-            run_dir.locked_by(spec.run)
+            run_dir.supervisor_pid(spec.run)
             if name == service_faults.SUPERVISOR
             else run_dir.pid_of(spec.run, name)
         )

@@ -66,16 +66,16 @@ def test_only_one_supervisor_can_hold_the_lock(tmp_path: Path) -> None:
         "run_dir.lock(pathlib.Path(sys.argv[1])); print(flush=True); time.sleep(600)",
         str(tmp_path),
     ]
-    assert run_dir.locked_by(tmp_path) is None
+    assert run_dir.supervisor_pid(tmp_path) is None
     with subprocess.Popen(holder, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert run_dir.locked_by(tmp_path) == process.pid
+        assert run_dir.supervisor_pid(tmp_path) == process.pid
         with pytest.raises(ClusterError, match="is already running"):
             run_dir.lock(tmp_path)
         process.kill()
         assert wait_gone(process.pid, 5)
-    assert run_dir.locked_by(tmp_path) is None
+    assert run_dir.supervisor_pid(tmp_path) is None
 
 
 SUPERVISOR = """
@@ -125,7 +125,7 @@ def test_checking_the_lock_does_not_block_acquiring_it(tmp_path: Path) -> None:
 
     def poll_lock() -> None:
         while not stop.is_set():
-            run_dir.locked_by(tmp_path)
+            run_dir.supervisor_pid(tmp_path)
 
     poller = threading.Thread(target=poll_lock)
     poller.start()
