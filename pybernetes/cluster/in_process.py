@@ -42,16 +42,9 @@ from .children import STOP_ORDER
 from .errors import with_log_path
 from .kubeconfig import render
 from .listeners import Listeners
+from .pki.layout import CA_NAMES, SHARED_KEYS, SIGNING_KEY
 from .pki.subjects import certificates
-from .plan import (
-    AUTOSCALER,
-    CA_NAMES,
-    SHARED_KEYS,
-    SIGNING_KEY,
-    Process,
-    node_process,
-    processes,
-)
+from .plan import AUTOSCALER, Process, node_process, processes
 from .programs import MODULES
 from .spec import ClusterError, ClusterSpec, marked_nodes
 

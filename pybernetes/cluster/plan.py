@@ -12,29 +12,10 @@ from pybernetes.contracts.metrics_targets import Target
 from pybernetes.primitives.dataclass import dataclass
 
 from . import node_networks, node_timeouts
+from .pki.layout import SIGNING_KEY, STORE_CA_DIRECTORY, STORE_CLIENT, STORE_PROBE
 from .setting_types import Service
 from .settings import LOOPBACK, SETTINGS, flag_of, non_default_values
 from .spec import ClusterSpec
-
-STORE_CA_DIRECTORY = "etcd"
-"""The store has its own CA. Its certificates grant full write access, so node agents have none."""
-
-CA_NAMES = {"": "pybernetes", STORE_CA_DIRECTORY: "etcd-ca"}
-"""The CAs' common names, by subdirectory of pki/."""
-
-CROSS_SIGNED = "ca-cross.crt"
-"""The file with the new CA's certificate, cross-signed by the old CA.
-
-It is next to ca.crt during a rotation.
-"""
-
-ROTATION = "rotation.json"
-"""The state of the latest key rotation, in pki/."""
-
-SIGNING_KEY = "sa.key"
-"""The service account signing key, in pki/."""
-SHARED_KEYS = ("ca.crt", "ca.key", SIGNING_KEY)
-"""The files of pki/ that stored objects depend on."""
 
 METRICS_SUFFIX = "-metrics"
 """The suffix of a store member's listener for metrics and health checks: plain HTTP, no data."""
@@ -60,13 +41,6 @@ HANDOVER_SOCKET = "proxy.sock"
 
 MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
-MACHINES_NAME = "machines.pybernetes.internal"
-"""A DNS name that only the Machines service's certificate has."""
-MACHINE_USER = "pybernetes:machine"
-
-# The names of two client certificates for the store.
-STORE_CLIENT = "apiserver-etcd-client"
-STORE_PROBE = "healthcheck-client"
 
 
 @dataclass(frozen=True, slots=True)

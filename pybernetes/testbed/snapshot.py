@@ -13,6 +13,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from pybernetes.cluster import fault_record, plan, platforms
+from pybernetes.cluster.pki import layout
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
@@ -84,7 +85,7 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
         )
         for record in stored
     )
-    keys = {name: (spec.pki / name).read_bytes() for name in plan.SHARED_KEYS}
+    keys = {name: (spec.pki / name).read_bytes() for name in layout.SHARED_KEYS}
     clock = cluster_clock()
     offset = clock.offset if isinstance(clock, MovableClock) else timedelta()
     return Snapshot(

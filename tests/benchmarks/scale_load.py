@@ -12,7 +12,7 @@ from bench_apiserver import cpu_s
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import plan
+from pybernetes.cluster.pki import layout
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
@@ -89,7 +89,7 @@ async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
         await asyncio.sleep(POLL_S)
     nodes = [node for node in (await client.list(Node)).items if node.spec.provider_id]
     ca_dir = spec.pki / "etcd"
-    name = plan.STORE_PROBE
+    name = layout.STORE_PROBE
     tls = TlsFiles(ca_dir / "ca.crt", ca_dir / f"{name}.crt", ca_dir / f"{name}.key")
     async with dial(f"127.0.0.1:{spec.ports['store-1']}", tls) as channel:
         store: Any = pb_grpc.KVStub(channel)

@@ -1,7 +1,7 @@
 """A cluster's CAs and certificates, which are in pki/ in its data directory.
 
-There are two CAs: one for the store and its clients, and one for everything else. The files change
-at three times:
+There are two CAs: one for the store and its clients, and one for everything else. `layout` names
+the files. They change at three times:
 
 - At a start, `certificates` issues those that are missing or due. `subjects` lists what the
   cluster needs, and `issuer` does the cryptography.

@@ -21,9 +21,9 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import replace_file
 
 from .. import forks
-from ..plan import CA_NAMES, ROTATION, SIGNING_KEY
 from ..settings import LOOPBACK
 from ..spec import ClusterError, ClusterSpec
+from .layout import CA_NAMES, ROTATION, SIGNING_KEY
 from .subjects import certificates
 
 CHECK_FILE = "checked.json"

@@ -21,7 +21,7 @@ from pybernetes.formats.certificates import subject_in, subject_of
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 
-from ..plan import CROSS_SIGNED
+from .layout import CROSS_SIGNED
 
 AUTHORITY_VALIDITY = timedelta(days=3650)
 CERTIFICATE_VALIDITY = timedelta(days=365)

@@ -20,7 +20,7 @@ from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
 
-from ..plan import CROSS_SIGNED, SIGNING_KEY, STORE_CA_DIRECTORY
+from .layout import CROSS_SIGNED, SIGNING_KEY, STORE_CA_DIRECTORY
 
 TRUST = "trust"
 SIGN = "sign"

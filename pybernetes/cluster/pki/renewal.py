@@ -10,9 +10,9 @@ from pathlib import Path
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 
-from .. import forks, plan
+from .. import forks
 from ..spec import ClusterSpec
-from . import certificates, subjects
+from . import certificates, layout, subjects
 
 RETRY_MAX_S = 60.0
 """The retry delay after a failure, such as a full disk; at most a tenth of the lifetime."""
@@ -83,7 +83,7 @@ def expiry(spec: ClusterSpec) -> dict[str, str]:
         spec.pki / certificate.authority / f"{certificate.file_name}.crt"
         for certificate in subjects.certificates(spec)
     )
-    ca_directories = [""] if spec.worker else plan.CA_NAMES  # "" stands for pki/ itself
+    ca_directories = [""] if spec.worker else layout.CA_NAMES  # "" stands for pki/ itself
     cas = (spec.pki / directory / "ca.crt" for directory in ca_directories)
     return {"expires": _earliest_expiry(leaves), "ca_expires": _earliest_expiry(cas)}
 

@@ -6,9 +6,9 @@ The functions block, so async callers run them in a thread.
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 
-from ..plan import CA_NAMES
 from ..spec import ClusterError, ClusterSpec
 from . import certificates, issuer, phases, rotation_state
+from .layout import CA_NAMES
 from .phases import State
 
 

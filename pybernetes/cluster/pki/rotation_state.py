@@ -19,8 +19,8 @@ import orjson
 
 from pybernetes.linux.files import replace_file, sync_directory
 
-from ..plan import ROTATION
 from ..spec import ClusterError, ClusterSpec
+from .layout import ROTATION
 from .phases import FILES, STORE_CA, State
 
 

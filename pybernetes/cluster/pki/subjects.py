@@ -6,21 +6,10 @@ from pybernetes.contracts import store_clients
 from pybernetes.contracts.signers import PROXY_HOSTS, PROXY_USER
 from pybernetes.primitives.dataclass import dataclass
 
-from ..plan import (
-    AUTOSCALER,
-    COMPONENTS,
-    MACHINE,
-    MACHINE_USER,
-    MACHINES_NAME,
-    SIMULATED,
-    STORE_CA_DIRECTORY,
-    STORE_CLIENT,
-    STORE_PROBE,
-    listeners,
-    member_name,
-)
+from ..plan import AUTOSCALER, COMPONENTS, MACHINE, SIMULATED, listeners, member_name
 from ..settings import LOOPBACK
 from ..spec import ClusterSpec
+from .layout import MACHINE_USER, MACHINES_NAME, STORE_CA_DIRECTORY, STORE_CLIENT, STORE_PROBE
 
 _LOCAL_HOSTS = (LOOPBACK, "localhost")
 _MASTERS = ("system:masters",)

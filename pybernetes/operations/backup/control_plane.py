@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from pybernetes.cluster import launch
-from pybernetes.cluster.plan import CA_NAMES, SIGNING_KEY
+from pybernetes.cluster.pki.layout import CA_NAMES, SIGNING_KEY
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import BadRequest
 

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.cluster import run_dir
-from pybernetes.cluster.plan import ROTATION
+from pybernetes.cluster.pki.layout import ROTATION
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.config import option
 from pybernetes.component.run import Service, run

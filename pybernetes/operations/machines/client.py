@@ -5,7 +5,7 @@ those that must change. An empty certificate in a reply asks for a new key. The 
 the public key in place of that certificate, and keeps using the old key until the new certificate
 arrives.
 
-The file `plan.ROTATION` travels with the certificates. Empty content means that it does not exist.
+The file `layout.ROTATION` travels with the certificates. Empty content means that it is missing.
 """
 
 import asyncio
@@ -18,8 +18,8 @@ import grpc
 
 import pybernetes
 from pybernetes.client.calls import api_error
-from pybernetes.cluster import backup_history, plan
-from pybernetes.cluster.pki import renewal, rotation_state, subjects
+from pybernetes.cluster import backup_history
+from pybernetes.cluster.pki import layout, renewal, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.connections import fail_over
@@ -77,7 +77,7 @@ async def connect(target: str, tls: TlsFiles | Path) -> AsyncIterator[Client]:
 
     `tls` is the client's TLS files, or only the CA file for a client without a certificate.
     """
-    async with dial(target, tls, server_name=plan.MACHINES_NAME) as channel:
+    async with dial(target, tls, server_name=layout.MACHINES_NAME) as channel:
         yield Client(channel)
 
 
@@ -112,8 +112,8 @@ def certificates(spec: ClusterSpec) -> dict[str, bytes]:
         files[path.name] = (
             _ensure_next_key(path) if _next_key_file(path).exists() else path.read_bytes()
         )
-    rotation = spec.pki / plan.ROTATION
-    return {**files, plan.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
+    rotation = spec.pki / layout.ROTATION
+    return {**files, layout.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
 
 
 def _next_key_file(certificate: Path) -> Path:
@@ -134,13 +134,13 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
     The CA comes first, then the certificates, and last the phase of a CA rotation.
     """
     names = (name for name in request.certificates if name in reply.certificates)
-    write_order = {CA: -1, plan.ROTATION: 1}  # the certificates come in between
+    write_order = {CA: -1, layout.ROTATION: 1}  # the certificates come in between
     for name in sorted(names, key=lambda name: write_order.get(name, 0)):
         path = spec.pki / name
         content = reply.certificates[name]
-        if name == plan.ROTATION:
+        if name == layout.ROTATION:
             sync_directory(spec.pki)  # the certificates must be durable before the phase is
-        if not content and name == plan.ROTATION:
+        if not content and name == layout.ROTATION:
             path.unlink(missing_ok=True)
         elif not content:
             _ensure_next_key(path)  # the next Sync sends its public key

@@ -11,7 +11,7 @@ from typing import Any
 
 from pybernetes.cluster import launch
 from pybernetes.cluster.pki import certificates
-from pybernetes.cluster.plan import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
+from pybernetes.cluster.pki.layout import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
 from pybernetes.cluster.setting_types import Machines
 from pybernetes.cluster.settings import SETTINGS
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec

@@ -13,7 +13,8 @@ from typing import Any, Final
 
 import grpc
 
-from pybernetes.cluster import plan, run_dir
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.pki import layout
 from pybernetes.cluster.spec import ClusterSpec, load, save_fence
 from pybernetes.component.rpc.server import Context, Identity, peer_identity
 from pybernetes.component.tls import TlsFiles
@@ -39,7 +40,7 @@ def credentials(spec: ClusterSpec) -> TlsFiles:
 
 def holds_keys(context: Context) -> bool:
     """Return whether the caller has the certificate of a control-plane machine."""
-    return peer_identity(context) == Identity(plan.MACHINE_USER, ("system:masters",))
+    return peer_identity(context) == Identity(layout.MACHINE_USER, ("system:masters",))
 
 
 class Fence:

@@ -23,8 +23,8 @@ from typing import Final
 
 import orjson
 
-from pybernetes.cluster import launch, plan, store_data
-from pybernetes.cluster.pki import issuer, renewal, subjects
+from pybernetes.cluster import launch, store_data
+from pybernetes.cluster.pki import issuer, layout, renewal, subjects
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.trust import TlsFiles, insecure_context
@@ -221,13 +221,13 @@ def _prepare_first_sync(spec: ClusterSpec, join_request: pb.JoinRequest) -> pb.S
     for certificate in subjects.certificates(spec):
         name = certificate.file_name
         public_keys[f"{name}.crt"] = issuer.public_key(spec.pki / f"{name}.key")
-    (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone the rotation
+    (spec.pki / layout.ROTATION).unlink(missing_ok=True)  # a restore may have undone the rotation
     return pb.SyncRequest(
         secret=join_request.secret,
         report=join_request.report,
         # The request has the worker's current files. It sends an empty one to be given that file,
         # and a public key to be given a certificate.
-        certificates={calls.CA: b"", **public_keys, plan.ROTATION: b""},
+        certificates={calls.CA: b"", **public_keys, layout.ROTATION: b""},
         epoch=spec.epoch,
     )
 

@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 import grpc
 
 from pybernetes.cluster import plan
+from pybernetes.cluster.pki import layout
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.trust import TlsFiles
@@ -98,7 +99,7 @@ async def connect(spec: ClusterSpec) -> AsyncIterator[StoreMembers | None]:
     if not spec.stores:
         yield None
         return
-    files = TlsFiles(*plan.store_tls_files(spec, plan.STORE_PROBE))
+    files = TlsFiles(*plan.store_tls_files(spec, layout.STORE_PROBE))
     async with dial(plan.store_endpoints(spec), files) as channel:
         yield StoreMembers(channel)
 

@@ -8,8 +8,7 @@ has the files that it must replace.
 from collections.abc import Mapping
 from datetime import timedelta
 
-from pybernetes.cluster import plan
-from pybernetes.cluster.pki import issuer, rotation_state, subjects
+from pybernetes.cluster.pki import issuer, layout, rotation_state, subjects
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import BadRequest
 
@@ -26,7 +25,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     # The state is read first, so that the CA's files may be newer than it, but never older.
     state = rotation_state.load(worker)
     is_installing_phase = bool(state.files)
-    is_worker_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
+    is_worker_ahead = _serial(files.get(layout.ROTATION, b"")) == state.serial + 1
     can_worker_wait = bool(files.get(CA))  # a joining worker has no CA yet
     if can_worker_wait and (is_installing_phase or is_worker_ahead):
         return {}  # this machine's files are about to change to the rotation's next phase
@@ -36,9 +35,9 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     encoded_state = rotation_state.encode(state) if state.serial else b""
     # The worker gets the new phase last, once it has all the keys and certificates for it.
     needs_new_key = not all(replacements.values())
-    has_other_phase = files.get(plan.ROTATION, encoded_state) != encoded_state
+    has_other_phase = files.get(layout.ROTATION, encoded_state) != encoded_state
     if has_other_phase and not needs_new_key and not is_installing_phase:
-        replacements[plan.ROTATION] = encoded_state
+        replacements[layout.ROTATION] = encoded_state
     return replacements
 
 

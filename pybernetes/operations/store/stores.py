@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from pybernetes.cluster import plan
+from pybernetes.cluster.pki import layout
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles
 from pybernetes.primitives.dataclass import dataclass
@@ -32,5 +33,5 @@ def members(spec: ClusterSpec) -> list[Member]:
 def servers(spec: ClusterSpec) -> Servers:
     """Return the store addresses and TLS files that this machine's API server uses."""
     addresses = tuple(url.rpartition("://")[2] for url in plan.store_endpoints(spec).split(","))
-    files = plan.store_tls_files(spec, plan.STORE_CLIENT)
+    files = plan.store_tls_files(spec, layout.STORE_CLIENT)
     return Servers(addresses, TlsFiles(*files) if files else None)

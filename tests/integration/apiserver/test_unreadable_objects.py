@@ -12,6 +12,7 @@ import yaml
 
 from pybernetes.client.calls import api_error
 from pybernetes.cluster import plan
+from pybernetes.cluster.pki import layout
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.machinery import errors
@@ -234,8 +235,8 @@ def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory:
             return cluster.kubectl("get", "configmaps", "-o", "name").split()
 
         create("ConfigMap", "dependent", ownerReferences=owned_by(create("Secret", "owner")))
-        pki = up.spec.pki / plan.STORE_CA_DIRECTORY
-        client = pki / plan.STORE_CLIENT
+        pki = up.spec.pki / layout.STORE_CA_DIRECTORY
+        client = pki / layout.STORE_CLIENT
         tls = TlsFiles(pki / "ca.crt", client.with_suffix(".crt"), client.with_suffix(".key"))
         (store,) = (each.health for each in plan.processes(up.spec) if each.name == "store-1")
         with grpc.secure_channel(store, channel_credentials(tls)) as channel:

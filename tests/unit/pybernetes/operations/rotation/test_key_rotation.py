@@ -10,8 +10,7 @@ import pytest
 from cryptography import x509
 
 from pybernetes.api.core_v1 import Node, Pod, Secret
-from pybernetes.cluster import plan
-from pybernetes.cluster.pki import issuer, phases, rotation_keys, rotation_state, sealing
+from pybernetes.cluster.pki import issuer, layout, phases, rotation_keys, rotation_state, sealing
 from pybernetes.cluster.pki.phases import State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import local_volumes, node_agents
@@ -26,9 +25,9 @@ NOW = "2030-01-01T00:00:00Z"
 @pytest.fixture
 def spec(tmp_path: Path) -> ClusterSpec:
     cluster_spec = ClusterSpec(tmp_path)
-    for directory, name in plan.CA_NAMES.items():
+    for directory, name in layout.CA_NAMES.items():
         issuer.make_ca(cluster_spec.pki / directory, name=name)
-    issuer.make_signing_key(cluster_spec.pki / plan.SIGNING_KEY)
+    issuer.make_signing_key(cluster_spec.pki / layout.SIGNING_KEY)
     return cluster_spec
 
 
@@ -81,7 +80,7 @@ def test_the_ca_of_an_external_etcd_is_not_rotated(spec: ClusterSpec) -> None:
 
 
 def test_a_damaged_state_file_is_reported(spec: ClusterSpec) -> None:
-    (spec.pki / plan.ROTATION).write_text("[]")
+    (spec.pki / layout.ROTATION).write_text("[]")
     with pytest.raises(ClusterError, match=r"rotation\.json is damaged"):
         rotation_state.load(spec)
 
@@ -94,7 +93,7 @@ def test_a_worker_needs_new_keys_and_never_returns_to_an_earlier_phase(
     key = issuer.public_key(tmp_path / "key")
     public = {"node-1.crt": key, "proxy.crt": key}
     write(spec, trust)
-    files = worker_certificates.renew(worker, "id", {**public, plan.ROTATION: b""})
+    files = worker_certificates.renew(worker, "id", {**public, layout.ROTATION: b""})
     assert worker_certificates.renew(worker, "id", files) == {}
     write(spec, sign)
     response = worker_certificates.renew(worker, "id", files)
@@ -104,7 +103,7 @@ def test_a_worker_needs_new_keys_and_never_returns_to_an_earlier_phase(
         "proxy.crt": b"",
     }
     files |= worker_certificates.renew(worker, "id", files | public)
-    assert rotation_state.decode(files[plan.ROTATION]).phase == phases.SIGN
+    assert rotation_state.decode(files[layout.ROTATION]).phase == phases.SIGN
     write(spec, trust)  # as on a control-plane machine that is behind
     assert worker_certificates.renew(worker, "id", files) == {}
 
@@ -131,7 +130,7 @@ def secret(name: str, token: str) -> Secret:
 
 
 def test_objects_that_depend_on_the_old_keys_are_listed(spec: ClusterSpec) -> None:
-    signer = Signer(spec.pki / plan.SIGNING_KEY)
+    signer = Signer(spec.pki / layout.SIGNING_KEY)
     sign = rotation(spec)[2]
     secrets = [secret("old", signer.sign({})), secret("empty", "")]
     write(spec, sign)
