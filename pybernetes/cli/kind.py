@@ -1,45 +1,24 @@
 """The command `pybernetes kind`, which accepts the command line of kind.
 
 Scripts that were written for kind can thus manage Pybernetes clusters. As with kind, results go to
-stdout, messages go to stderr, and errors exit with 1.
+stdout, messages go to stderr, and errors exit with 1. This module parses the command line, and
+`kind_commands` does the work.
 """
 
 import argparse
-import os
-import platform
-import secrets
-import shutil
 import sys
-import tempfile
 from collections.abc import Callable, Sequence
-from functools import partial
 from itertools import islice
-from pathlib import Path
 from typing import Any, NoReturn
 
-from pybernetes.cluster import data_dirs, directory_lock, hints, kubeconfig, preflight
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
-from pybernetes.formats import yaml_values
-from pybernetes.formats.platforms import go_architecture
-from pybernetes.machinery import durations, releases
-from pybernetes.machinery.resource import Json
+from pybernetes.cluster import hints
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations import activity
-from pybernetes.operations.doctor import pasting, startup
-from pybernetes.operations.inspection import status
-from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
-from pybernetes.operations.stop.purge import clear_deleted_cluster, stop_and_purge
+from pybernetes.operations.kind import kind_release, sudo
 
-KIND_PREFIX = "kind-"
-"""The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
-NAME_VARIABLE = "KIND_CLUSTER_NAME"
-DEFAULT_NAME = "kind"
-TIMEOUT_MIN_S = 300.0
-IGNORED_VARIABLES = (
-    "KIND_EXPERIMENTAL_PROVIDER",
-    "KIND_EXPERIMENTAL_DOCKER_NETWORK",
-    "KIND_EXPERIMENTAL_PODMAN_NETWORK",
-    "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER",
-)
+from . import kind_commands as commands
+from .kind_commands import NAME_VARIABLE, Arguments
+
 VALUE_FLAGS = (
     "-n",
     "--name",
@@ -54,8 +33,6 @@ VALUE_FLAGS = (
 )
 SWITCHES = ("-q", "--quiet", "--internal", "--retain", "-A", "--all", "--all-clusters")
 
-Arguments = argparse.Namespace
-
 
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
@@ -67,7 +44,7 @@ class _VersionAction(argparse.Action):
         try:
             print(f"kind version {kind_release.reported()}")
             if kind_release.requested():  # scripts parse stdout
-                print(_version_line(), file=sys.stderr)
+                print(commands.version_line(), file=sys.stderr)
         except ClusterError as error:
             parser.error(str(error))
         parser.exit()
@@ -77,12 +54,12 @@ def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
     arguments = parse(argv or ["--help"])
     try:
-        if arguments.command is _load_images and sudo.is_needed():
-            return _load_images_with_sudo(arguments)
-        if arguments.command is not _print_version and sudo.is_needed():
+        if arguments.command is commands.load_images and sudo.is_needed():
+            return commands.load_images_with_sudo(arguments)
+        if arguments.command is not commands.print_version and sudo.is_needed():
             return sudo.run(argv)
         if arguments.verbosity:
-            _warn(arguments, "--verbosity is ignored: `kind export logs` has the details")
+            commands.warn(arguments, "--verbosity is ignored: `kind export logs` has the details")
         with activity.reporting("" if arguments.quiet else "working"):
             arguments.command(arguments)
     except ClusterError as error:
@@ -141,7 +118,15 @@ def build_parser() -> argparse.ArgumentParser:
         _add_shared_flags(subparser, flags)
         return subparser
 
-    subparser = add("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
+    _add_commands(add)
+    return parser
+
+
+def _add_commands(add: Callable[..., Any]) -> None:
+    """Declare every subcommand, with its own flags."""
+    subparser = add(
+        "create cluster", commands.create_cluster, "Create a cluster.", "name", "kubeconfig"
+    )
     subparser.add_argument(
         "--config", metavar="FILE", help="kind's config file; - for standard input"
     )
@@ -153,29 +138,41 @@ def build_parser() -> argparse.ArgumentParser:
     )
     text = "timeout, if longer than 5m; the command always waits until the cluster is ready"
     subparser.add_argument("--wait", default="0", metavar="DURATION", help=text)
-    add("delete cluster", _delete_one, "Delete a cluster, if it exists.", "name", "kubeconfig")
-    subparser = add("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
+    add(
+        "delete cluster",
+        commands.delete_cluster,
+        "Delete a cluster, if it exists.",
+        "name",
+        "kubeconfig",
+    )
+    subparser = add(
+        "delete clusters", commands.delete_clusters, "Delete several clusters.", "kubeconfig"
+    )
     subparser.add_argument("names", nargs="*", metavar="NAME", help="clusters to delete")
     subparser.add_argument("-A", "--all", action="store_true", help="delete all kind clusters")
-    add("get clusters", _get_clusters, "List the kind clusters.")
-    subparser = add("get nodes", _get_nodes, "List a cluster's nodes.", "name")
+    add("get clusters", commands.get_clusters, "List the kind clusters.")
+    subparser = add("get nodes", commands.get_nodes, "List a cluster's nodes.", "name")
     subparser.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
-    add("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
-    subparser = add("load docker-image", _load_images, "Load local images.", "name", "nodes")
+    add("get kubeconfig", commands.get_kubeconfig, "Print the kubeconfig.", "name", "internal")
+    subparser = add(
+        "load docker-image", commands.load_images, "Load local images.", "name", "nodes"
+    )
     text = "image from `pybernetes build`, Docker or Podman"
     subparser.add_argument("sources", nargs="+", metavar="IMAGE", help=text)
-    subparser = add("load image-archive", _load_archives, "Load image archives.", "name", "nodes")
+    subparser = add(
+        "load image-archive", commands.load_archives, "Load image archives.", "name", "nodes"
+    )
     subparser.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
     flags = ("name", "kubeconfig", "internal")
-    add("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
+    add("export kubeconfig", commands.export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
     subparser = add(
-        "export logs", _export_logs, "Copy service and pod logs to a directory.", "name"
+        "export logs", commands.export_logs, "Copy service and pod logs to a directory.", "name"
     )
     subparser.add_argument(
         "directory", nargs="?", metavar="DIR", help="default: a temporary directory"
     )
     text = "Check that a release can be emulated; there is no image to build."
-    subparser = add("build node-image", _build_image, text)
+    subparser = add("build node-image", commands.build_image, text)
     subparser.add_argument(
         "source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1"
     )
@@ -183,8 +180,7 @@ def build_parser() -> argparse.ArgumentParser:
     subparser.add_argument(
         "--type", choices=["release"], help="sources and files cannot be emulated"
     )
-    add("version", _print_version, "Print the requested release of kind, and our version.")
-    return parser
+    add("version", commands.print_version, "Print the requested release of kind, and our version.")
 
 
 def _add_shared_flags(parser: argparse.ArgumentParser, names: Sequence[str]) -> None:
@@ -209,289 +205,3 @@ def _add_global_flags(parser: argparse.ArgumentParser, *, is_listed: bool = Fals
     for names, settings in flags.items():
         hidden = {} if is_listed else {"help": argparse.SUPPRESS}
         parser.add_argument(*names, default=argparse.SUPPRESS, **settings | hidden)
-
-
-def _log(arguments: Arguments, text: str) -> None:
-    if not arguments.quiet:
-        print(hints.for_cluster(text, arguments.data_dir), file=sys.stderr, flush=True)
-
-
-def _warn(arguments: Arguments, text: str) -> None:
-    """Print a warning, even with --quiet."""
-    print(hints.for_cluster(f"WARNING: {text}", arguments.data_dir), file=sys.stderr, flush=True)
-
-
-def _cluster_name(arguments: Arguments, configured: str = "") -> str:
-    """Return the cluster's name. `configured` is the name in kind's config file, if any."""
-    return arguments.name or os.environ.get(NAME_VARIABLE) or configured or DEFAULT_NAME
-
-
-def _kind_clusters() -> dict[str, data_dirs.Found]:
-    """Return the kind clusters, by their name without KIND_PREFIX."""
-    clusters = filter(_is_kind_cluster, data_dirs.find_all())
-    return {cluster.name.removeprefix(KIND_PREFIX): cluster for cluster in clusters}
-
-
-def _is_kind_cluster(cluster: data_dirs.Found) -> bool:
-    if not cluster.name.startswith(KIND_PREFIX):
-        return False
-    if cluster.spec is None:  # it is damaged, but can still be deleted
-        return True
-    # The copies that our GitHub Actions start are recognized by their context.
-    return bool(cluster.spec.kind_nodes) or cluster.spec.context == cluster.name
-
-
-def _select_cluster(arguments: Arguments) -> ClusterSpec:
-    """Return the selected cluster, and note its directory in `arguments`. Raises ClusterError."""
-    name = _cluster_name(arguments)
-    # Tilt and Skaffold derive the name from the context, which `up --context` can set too.
-    by_context = (
-        candidate
-        for candidate in data_dirs.find()
-        if candidate.spec and candidate.spec.context == KIND_PREFIX + name
-    )
-    cluster = _kind_clusters().get(name) or next(by_context, None)
-    arguments.data_dir = cluster and cluster.directory
-    if cluster and data_dirs.is_in_docker(cluster.directory):
-        raise ClusterError(f'cluster "{name}" runs in Docker; use `pybernetes load`')
-    spec = load(cluster.directory) if cluster else None
-    if spec is None:
-        raise ClusterError(f'no nodes found for cluster "{name}"')
-    if getattr(arguments, "nodes", None):
-        _warn(arguments, "--nodes is ignored: all nodes share their images")
-    return spec
-
-
-def _create(arguments: Arguments) -> None:
-    from pybernetes.operations.kind import config, create
-
-    try:
-        timeout_s = max(TIMEOUT_MIN_S, durations.parse(arguments.wait) / 1e9)
-    except ValueError as error:
-        raise ClusterError(f'invalid argument for "--wait" flag: {error}') from error
-    kind_config = config.DEFAULT
-    try:
-        if config_file := arguments.config:
-            kind_config = config.parse(
-                sys.stdin.buffer.read() if config_file == "-" else Path(config_file).read_bytes()
-            )
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ClusterError(f"failed to create cluster: {config_file}: {reason}") from error
-    name = _cluster_name(arguments, kind_config.name)
-    kubeconfig_path = kubeconfigs.target(arguments.kubeconfig)
-    config.node_names(name, kind_config)  # checks the name
-    directory = data_dirs.directory_of(KIND_PREFIX + name)
-    arguments.data_dir = directory
-    clear_deleted_cluster(directory)
-    _refuse_existing(name, directory)
-    kubeconfigs.read(kubeconfig_path)  # reject a damaged kubeconfig before anything starts
-    _log(arguments, f'Creating cluster "{name}" ...')
-    warn = partial(_warn, arguments)
-    spec_overrides = create.release_fields(kind_config, arguments.image, warn)
-    for text in config.warnings(kind_config, is_privileged=preflight.is_privileged()):
-        _warn(arguments, text)
-    for variable in filter(os.environ.get, IGNORED_VARIABLES):
-        _warn(arguments, f"{variable} is ignored: nodes are not containers")
-    spec_overrides |= create.spec_fields(name, kind_config, warn, log=partial(_log, arguments))
-    with directory_lock.held(directory):
-        _refuse_existing(name, directory)  # again: only one of two concurrent commands may clean up
-        try:
-            spec = create.start(directory, spec_overrides, kind_config, timeout_s)
-            kubeconfigs.add(kubeconfig_path, kubeconfig.admin_tree(spec))
-        except (ClusterError, OSError) as error:
-            hint = ""
-            if not arguments.retain:
-                stop_and_purge(directory)
-                hint = "\nThe cluster was deleted; --retain keeps its logs."
-            raise ClusterError(f"failed to create cluster: {error}{hint}") from error
-    _report_created(arguments, spec)
-
-
-def _refuse_existing(name: str, directory: Path) -> None:
-    """Raise ClusterError if the directory has a cluster, or other files."""
-    if data_dirs.exists(directory) or load(directory) is not None:
-        text = f'node(s) already exist for a cluster with the name "{name}"'
-        raise ClusterError(f"failed to create cluster: {text}")
-
-
-def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
-    """Print the restrictions of a new cluster, and how to use it."""
-    from pybernetes.operations.kind import containerd
-
-    notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
-    if spec.has_rootless_network or spec.strict:
-        notes += startup.pod_notes(spec)
-    notes += containerd.runtime_warnings(spec)
-    for note in notes:
-        _warn(arguments, pasting.with_program(hints.for_cluster(note, spec.data_dir)))
-    flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
-    _log(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
-    _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
-
-
-def _delete_one(arguments: Arguments) -> None:
-    _delete_named(arguments, _cluster_name(arguments))
-
-
-def _delete_many(arguments: Arguments) -> None:
-    if not (arguments.all or arguments.names):
-        raise ClusterError("no cluster names provided")
-    names = list(_kind_clusters()) if arguments.all else arguments.names
-    for name in names:
-        _delete_named(arguments, name)
-
-
-def _delete_named(arguments: Arguments, name: str) -> None:
-    _log(arguments, f'Deleting cluster "{name}" ...')
-    if cluster := _kind_clusters().get(name):
-        stop_and_purge(cluster.directory)
-    for path in kubeconfigs.paths(arguments.kubeconfig):
-        kubeconfigs.remove(path, KIND_PREFIX + name)
-
-
-def _get_clusters(arguments: Arguments) -> None:
-    _print_names(arguments, list(_kind_clusters()), "No kind clusters found.")
-
-
-def _get_nodes(arguments: Arguments) -> None:
-    name = _cluster_name(arguments)
-    specs = [
-        cluster.spec
-        for cluster_name, cluster in _kind_clusters().items()
-        if arguments.all_clusters or cluster_name == name
-    ]
-    nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
-    scope = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
-    _print_names(arguments, nodes, f"No kind nodes found for {scope}.")
-
-
-def _print_names(arguments: Arguments, names: list[str], if_none: str) -> None:
-    if names:
-        print(*names, sep="\n")
-    else:
-        _log(arguments, if_none)
-
-
-def _kubeconfig_tree(arguments: Arguments, spec: ClusterSpec) -> Json:
-    if arguments.internal:
-        return internal.kubeconfig_tree(spec, partial(_warn, arguments))
-    return kubeconfig.admin_tree(spec)
-
-
-def _get_kubeconfig(arguments: Arguments) -> None:
-    tree = _kubeconfig_tree(arguments, _select_cluster(arguments))
-    print(yaml_values.dump(tree), end="")
-
-
-def _export_kubeconfig(arguments: Arguments) -> None:
-    spec = _select_cluster(arguments)
-    kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), _kubeconfig_tree(arguments, spec))
-    _log(arguments, f'Set kubectl context to "{spec.context}"')
-
-
-def _load_images(arguments: Arguments) -> None:
-    from pybernetes.operations.images.loading import load_image
-
-    from .load import print_note, warn_of_image_store
-
-    spec = _select_cluster(arguments)
-    warn_of_image_store(spec)
-    for image in arguments.sources:
-        for name in load_image(spec, image, "", may_be_file=False, report=print_note):
-            _log(arguments, f"Loaded {name}")
-
-
-def _load_images_with_sudo(arguments: Arguments) -> int:
-    """Load images into root's cluster, and return the exit code.
-
-    Root has an image store of its own, so it gets the user's built images as archives.
-    """
-    from pybernetes.engine.images.built import BuiltImage
-    from pybernetes.operations.images import local_images
-
-    from .load import print_note
-
-    flags = [f"--name={_cluster_name(arguments)}", f"--verbosity={arguments.verbosity}"]
-    if arguments.nodes:
-        flags.append(f"--nodes={arguments.nodes}")
-    if arguments.quiet:
-        flags.append("--quiet")
-    for source in arguments.sources:
-        image = local_images.choose(source, None, print_note)
-        if isinstance(image, BuiltImage):
-            with local_images.temporary_archive(image) as archive:
-                code = sudo.run(["load", "image-archive", *flags, "--", str(archive)])
-        else:
-            code = sudo.run(["load", "docker-image", *flags, "--", source])
-        if code != 0:
-            return code
-    return 0
-
-
-def _load_archives(arguments: Arguments) -> None:
-    from pybernetes.operations.images.loading import load_image
-
-    from .load import print_note, warn_of_image_store
-
-    spec = _select_cluster(arguments)
-    warn_of_image_store(spec)
-    for source in arguments.sources:
-        with open(source, "rb") as file, tempfile.NamedTemporaryFile() as copy:
-            is_pipe = not Path(source).is_file()  # docker save | kind load ... /dev/stdin
-            if is_pipe:
-                shutil.copyfileobj(file, copy)
-                copy.flush()
-            path = copy.name if is_pipe else os.path.abspath(source)
-            for name in load_image(spec, path, "", report=print_note):
-                _log(arguments, f"Loaded {name}")
-
-
-def _export_logs(arguments: Arguments) -> None:
-    spec = _select_cluster(arguments)
-    temporary = Path(tempfile.gettempdir(), f"kind-logs-{secrets.token_hex(4)}")
-    directory = Path(arguments.directory or temporary)
-    _log(arguments, f'Exporting logs for cluster "{_cluster_name(arguments)}" to:')
-    print(directory, flush=True)
-    nodes = (spec.node_name(i) for i in spec.node_numbers)
-    entries = ("services", "kind-version.txt", "status.txt", *nodes)
-    with sudo.creating_for_user(*(directory / entry for entry in entries)):
-        if not arguments.directory:
-            directory.mkdir(mode=0o700)
-        _write_logs(arguments, spec, directory)
-
-
-def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> None:
-    from pybernetes.operations.kind.pod_logs import export
-
-    shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
-    (directory / "kind-version.txt").write_text(_version_line() + "\n")
-    observed = status.observe(spec)
-    status_text = status.format_status(status.with_faults(spec, observed)) if observed else "down"
-    (directory / "status.txt").write_text(f"{status_text}\n")
-    problems = export(spec, directory) if observed else ["the cluster is down"]
-    for problem in problems:
-        _warn(arguments, f"pod logs are missing: {problem}")
-
-
-def _build_image(arguments: Arguments) -> None:
-    from pybernetes.operations.kind import release
-
-    try:
-        minor = releases.minor_of(arguments.source)
-    except ValueError as error:
-        raise ClusterError(f"cannot build a node image: {error}") from error
-    if release.minor_of(arguments.image) != minor:
-        raise ClusterError(f"the tag of --image chooses the version: it must be {arguments.source}")
-    _warn(arguments, "nothing was built: `kind create cluster` reads only the image's tag")
-
-
-def _print_version(arguments: Arguments) -> None:
-    print(kind_release.reported() if arguments.quiet else _version_line())
-
-
-def _version_line() -> str:
-    from pybernetes import __version__
-
-    architecture = go_architecture(platform.machine())
-    return f"kind v{kind_release.reported()} pybernetes-{__version__} linux/{architecture}"
