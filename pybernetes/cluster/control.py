@@ -49,7 +49,7 @@ def listen(spec: ClusterSpec) -> socket.socket:
     return control
 
 
-def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
+def _address(spec: ClusterSpec, uid: int | None = None) -> AbstractContextManager[str]:
     """Return a context manager that gives the address of the control socket.
 
     Normally that is an abstract Unix socket. A host that is `is_loopback_only` has no abstract
@@ -57,7 +57,7 @@ def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
     """
     if spec.is_loopback_only:
         return socket_address(spec.run / SOCKET)
-    return nullcontext(spec.control_address)
+    return nullcontext(spec.control_address if uid is None else spec.control_address_of(uid))
 
 
 def _remove_stale(spec: ClusterSpec) -> None:
@@ -67,14 +67,17 @@ def _remove_stale(spec: ClusterSpec) -> None:
             os.unlink(address)
 
 
-def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
-    """Yield the supervisor's status updates until it exits. Raises ClusterError on timeout."""
+def statuses(spec: ClusterSpec, timeout_s: float, *, uid: int | None = None) -> Iterator[Status]:
+    """Yield the supervisor's status updates until it exits. Raises ClusterError on timeout.
+
+    `uid` is the user who runs the supervisor, if that is not the current one.
+    """
     deadline_s = time.monotonic() + timeout_s
     waiting_for = "the supervisor"
     with socket.socket(socket.AF_UNIX) as control:
         control.settimeout(timeout_s)
         try:
-            with _address(spec) as address:
+            with _address(spec, uid) as address:
                 control.connect(address)
         except OSError as error:
             # The supervisor has just exited, or runs in another network namespace.

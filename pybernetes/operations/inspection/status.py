@@ -1,6 +1,7 @@
 """`pybernetes status`: a cluster's processes, even if its supervisor is dead or frozen."""
 
 import json
+import os
 from collections.abc import Mapping
 from typing import Any
 
@@ -70,8 +71,10 @@ def _with_stale_state(row: dict[str, Any]) -> dict[str, Any]:
 
 def _query_supervisor(spec: ClusterSpec) -> Status | None:
     try:
-        return next(control.statuses(spec, RESPONSE_TIMEOUT_S), None)
-    except ClusterError:
+        # Root may look at another user's rootless cluster.
+        uid = spec.run.stat().st_uid if os.getuid() == 0 and not spec.privileged else None
+        return next(control.statuses(spec, RESPONSE_TIMEOUT_S, uid=uid), None)
+    except (ClusterError, FileNotFoundError):
         return None
 
 

@@ -19,6 +19,7 @@ from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.rootless_user import rootless_user
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -100,3 +101,12 @@ async def test_callers_need_rbac_list_permission_on_the_exposed_resources(
         await admin.create(ClusterRole, {"metadata": metadata, "rules": rules})
         await admin.create(ClusterRoleBinding, {"metadata": metadata, **binding})
         assert (await stub(channel).List(message, timeout=60)).ByteSize() > 0
+
+
+@pytest.mark.needs("root")
+def test_root_sees_the_status_of_another_users_cluster() -> None:
+    with rootless_user() as user:
+        user.up("--runtime=fake", "--nodes=1")
+        status = json.loads(run(PYBERNETES, "status", "--json", f"--data-dir={user.spec.data_dir}"))
+    assert status["supervisor"]["state"] == "running"
+    assert status["nodes_ready"] == ["node-1"]
