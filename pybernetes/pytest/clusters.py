@@ -200,9 +200,8 @@ class Clusters:
         try:
             self._run_up(f"--from={os.fspath(snapshot)}", *flags)
         except ClusterError:
-            service_faults.run(
-                "down", cluster_flag
-            )  # `up` leaves a copy running whose pods are not Ready
+            # `up` leaves a copy running whose pods are not Ready.
+            service_faults.run("down", cluster_flag)
             raise
         spec = load(data_dir)
         assert spec is not None  # created by `up`

@@ -40,9 +40,8 @@ def observe(spec: ClusterSpec) -> Status | None:
         runs_installed_code = launch.read(spec).code == code_version.installed()
         state = "running" if runs_installed_code else "outdated"
         return {**status, "supervisor": {"state": state, "pid": supervisor_pid}}
-    supervisor_pid = run_dir.supervisor_pid(
-        spec.run
-    )  # again, since it may have exited during the query
+    # Look again, since it may have exited during the query.
+    supervisor_pid = run_dir.supervisor_pid(spec.run)
     running_pids = run_dir.running_pids(spec.run)
     if supervisor_pid is None and not running_pids:
         return None

@@ -43,9 +43,8 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors
 @asynccontextmanager
 async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
     """Yield a procedure whose client reloads the admin's certificate files as they change."""
-    await asyncio.to_thread(
-        rotation_keys.install, spec
-    )  # completes an interrupted installation, if any
+    # Complete an interrupted installation, if any.
+    await asyncio.to_thread(rotation_keys.install, spec)
     async with admin.connect(spec, field_manager="pybernetes-rotate") as client:
         yield Procedure(spec, client, timeout_s)
 
