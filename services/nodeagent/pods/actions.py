@@ -23,6 +23,7 @@ from ..core.node.features import as_supported
 from ..core.node.settings import SYNC_FREQUENCY_S
 from ..core.pods import environment as env
 from ..core.pods import reboot
+from ..core.pods.ephemeral_containers import all_containers, container_named
 from ..core.pods.events import field_path_of
 from ..core.pods.observed import Observed
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
@@ -35,7 +36,6 @@ from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff
 from ..core.pods.security import is_privileged
 from ..core.pods.stop_order import spec_grace_s
-from ..core.volumes.ephemeral import all_containers, container_named
 from ..devices.pods import PodDevices
 from ..host import log_links
 from ..runtime.protocol import (

@@ -14,6 +14,7 @@ from ..core.images.pull_secrets import logins_of
 from ..core.pods import environment as env
 from ..core.pods import forgiven
 from ..core.pods.capabilities import as_in_containerd
+from ..core.pods.ephemeral_containers import container_named, target_of
 from ..core.pods.events import field_path_of
 from ..core.pods.identity import has_strict_groups, identity_of
 from ..core.pods.observed import UNKNOWN_CODE
@@ -25,7 +26,6 @@ from ..core.pods.restarts import should_restart
 from ..core.pods.security import Security, security_of
 from ..core.resources.oom import oom_score
 from ..core.volumes.contents import used_volumes
-from ..core.volumes.ephemeral import container_named, target_of
 from ..core.volumes.pvc import annotated_groups
 from ..devices.pods import PodDevices
 from ..host import log_links

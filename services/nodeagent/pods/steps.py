@@ -17,6 +17,7 @@ from pybernetes.machinery.errors import ApiError
 from ..boundaries import contain_errors, raise_as
 from ..core.pods.conditions import was_true
 from ..core.pods.environment import ConfigError
+from ..core.pods.ephemeral_containers import all_containers
 from ..core.pods.observed import Observed
 from ..core.pods.plan import (
     SANDBOX,
@@ -41,7 +42,6 @@ from ..core.pods.restarts import (
     Failure,
     next_failure,
 )
-from ..core.volumes.ephemeral import all_containers
 from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
 from .counts import OPERATIONS

@@ -15,6 +15,7 @@ from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.linux.files import sync_directory
 
 from ..core.pods import reboot
+from ..core.pods.ephemeral_containers import all_containers
 from ..core.pods.observed import ContainerRun, Observed, Phase
 from ..core.pods.termination import (
     FILE_BYTES_MAX,
@@ -23,7 +24,6 @@ from ..core.pods.termination import (
     from_file,
     from_log,
 )
-from ..core.volumes.ephemeral import all_containers
 from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount, ContainerRuntime
 from ..volumes.files import MESSAGES

@@ -14,7 +14,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import ContainerState, ContainerStatus, Pod
 
-from ..volumes.ephemeral import all_containers
+from .ephemeral_containers import all_containers
 from .observed import UNKNOWN, UNKNOWN_CODE, ContainerRun, Observed, Phase
 from .restarts import should_restart
 

@@ -27,10 +27,10 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rules.declared_features import can_restart_all
 from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
-from ..volumes.ephemeral import ephemeral_containers
 from .admission import is_terminal
 from .conditions import conditions, is_owned, was_true
 from .container_status import Report, container_status
+from .ephemeral_containers import ephemeral_containers
 from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
 from .qos import qos_class

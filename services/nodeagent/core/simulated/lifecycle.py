@@ -19,6 +19,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 
 from ..pods.container_status import Report
 from ..pods.decide import decide
+from ..pods.ephemeral_containers import all_containers
 from ..pods.observed import ContainerRun, Observed, Phase, Sandbox
 from ..pods.plan import (
     CreateSandbox,
@@ -36,7 +37,6 @@ from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
 from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, NOT_MOUNTED, Backoff, Failure
 from ..pods.status import status
-from ..volumes.ephemeral import all_containers
 from .behaviour import Behaviour
 from .boots import FIRST_BOOT, is_of_boot, with_boot, without_earlier_boots
 from .observed import observed_of, started_run

@@ -5,9 +5,9 @@ from datetime import datetime
 
 from pybernetes.api.core_v1 import ContainerState, ContainerStatus, Pod
 
+from ..pods.ephemeral_containers import all_containers
 from ..pods.observed import ContainerRun, Limits, Observed, Phase, Sandbox
 from ..pods.resize import limits_of, with_allocated_resources
-from ..volumes.ephemeral import all_containers
 
 
 def observed_of(pod: Pod) -> Observed:

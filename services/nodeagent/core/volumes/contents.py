@@ -12,7 +12,7 @@ from pybernetes.machinery import quantity
 from pybernetes.rules.pod_resources import limited
 
 from ..pods.environment import ConfigError, NotMounted, References
-from .ephemeral import all_containers
+from ..pods.ephemeral_containers import all_containers
 from .kinds import Content, Csi, Empty, Host, Image, Remote, Written
 from .pvc import resolve_pvc, setup_error, unmounted_error
 from .written import written_volume

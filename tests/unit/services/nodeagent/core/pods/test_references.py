@@ -5,11 +5,11 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap, PersistentVolumeClaim, Secret, Service
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError, References, environment
+from pybernetes.services.nodeagent.core.pods.ephemeral_containers import target_of
 from pybernetes.services.nodeagent.core.pods.security import non_root_violation
 from pybernetes.services.nodeagent.core.pods.static import static_pod
 from pybernetes.services.nodeagent.core.volumes import mounts
 from pybernetes.services.nodeagent.core.volumes.contents import contents
-from pybernetes.services.nodeagent.core.volumes.ephemeral import target_of
 from tests.support.builders import pod, pod_tree
 
 REFERENCES = References(

@@ -29,7 +29,7 @@ def all_containers(pod: Pod) -> Iterator[Container]:
 
 
 def container_named(pod: Pod, name: str) -> Container:
-    """Return one of `all_containers`, which must exist."""
+    """Return the pod's container with this name, which must exist and may be ephemeral."""
     return next(container for container in all_containers(pod) if container.name == name)
 
 
