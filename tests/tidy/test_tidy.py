@@ -17,7 +17,12 @@ FUNCTION_LINES_MAX = 70
 FILE_BYTES_MAX = 500_000
 SERVICES = ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 GENERATED = ("pybernetes/rpc/", "pybernetes/api/", "pybernetes/schema/protos/")
+LONG_FILE_LINES = range(450, 701)
+"""The sizes of a file in LONG_FILES_ALLOWED. One that has shrunk leaves the list."""
 LONG_FILES_ALLOWED = {
+    "pybernetes/cluster/supervisor.py": "one loop over the state of all processes",
+    "services/nodeagent/pods/worker.py": "the state machine of one pod",
+    "services/scheduler/loop.py": "the handlers and both cycles share one queue and one cache",
     "services/store/raft/engine.py": "one state machine, whose three roles share all their state",
 }
 CATCH_ALL_ALLOWED = {
@@ -116,8 +121,9 @@ def outline(path: str) -> Outline:
 
 def test_only_the_listed_files_exceed_the_line_limit() -> None:
     sizes = {path: len((ROOT / path).read_text().splitlines()) for path in source_files()}
-    too_long = {path for path, size in sizes.items() if size > LINES_MAX}
-    assert too_long == set(LONG_FILES_ALLOWED)
+    listed = {path: sizes.pop(path) for path in LONG_FILES_ALLOWED}
+    assert {path: size for path, size in sizes.items() if size > LINES_MAX} == {}
+    assert {path: size for path, size in listed.items() if size not in LONG_FILE_LINES} == {}
 
 
 @pytest.mark.core
