@@ -281,7 +281,7 @@ def _error_for(status: Mapping[str, Any]) -> ApiError:
     details = dict(status.get("details") or {})
     if issubclass(cls, Invalid):
         causes = [
-            Cause(cause.get("field", ""), cause.get("reason", ""), cause.get("message", ""))
+            Cause(cause.get("field") or "", cause.get("reason") or "", cause.get("message") or "")
             for cause in details.pop("causes", None) or ()
         ]
         return cls(message, causes, details=details)

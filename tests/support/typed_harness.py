@@ -14,7 +14,8 @@ from tests.support.apiserver_process import (
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.typed_client import TypedClient, secure_channel
 
-MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
+MAPS = "core.v1.ConfigMaps"
+DEPLOYMENTS = "apps.v1.Deployments"
 CUSTOM = "rpc.v1.CustomResources"
 SCOPE = {"namespace": "default"}
 POLICY = {
@@ -29,7 +30,8 @@ class Harness:
     """An API server with OIDC, an audit log and API Priority and Fairness."""
 
     def __init__(self, server: ApiServerProcess, provider: IdentityProvider) -> None:
-        self.server, self.provider = server, provider
+        self.server = server
+        self.provider = provider
         self.rest = ApiSession(server)
         target = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
         self.admin = TypedClient(secure_channel(*target))

@@ -100,7 +100,8 @@ def test_request_size_limits_are_enforced(harness: Harness) -> None:
 
 
 def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(harness: Harness) -> None:
-    sctp, text = {"protocol": "SCTP"}, "SCTP is not supported; this port will receive no traffic"
+    sctp = {"protocol": "SCTP"}
+    text = "SCTP is not supported; this port will receive no traffic"
     ports = [{"containerPort": 80, **sctp}, {"containerPort": 81, "hostPort": 81, **sctp}]
     pod = {"containers": [{"name": "c", "image": "i", "ports": ports}]}
     metadata = {**SCOPE, "name": "sctp"}

@@ -60,7 +60,8 @@ def only_seat_taken(harness: Harness, token: str) -> Iterator[None]:
     try:
         while probe.request("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
             assert len(connections) < 100
-            connections.append(connection := harness.server.connect(None))
+            connection = harness.server.connect(None)
+            connections.append(connection)
             connection.putrequest("POST", "/api/v1/namespaces/default/configmaps")
             for pair in (*probe.headers.items(), ("Content-Length", "9")):
                 connection.putheader(*pair)
@@ -105,9 +106,8 @@ def over_grpc(harness: Harness, verb: str, plural: str, body: Any, headers: dict
             error_details["BadRequest"].field_violations if "BadRequest" in error_details else ()
         )
         causes = [(each.field, each.reason, each.description) for each in violations]
-        causes += (
-            [error_details["RetryInfo"].retry_delay.seconds] if "RetryInfo" in error_details else []
-        )
+        if "RetryInfo" in error_details:
+            causes.append(error_details["RetryInfo"].retry_delay.seconds)
         return int(error_details["ErrorInfo"].metadata["httpCode"]), [], [error.details(), *causes]
     return 200, [value for key, value in harness.plain.headers if key == "warning"], []
 

@@ -76,7 +76,8 @@ def test_a_cluster_survives_the_loss_of_a_service_and_its_supervisor_and_a_resta
         assert json.loads(summary)["node"]["memory"]["availableBytes"] > 0
         os.kill(*store("pid"), signal.SIGKILL)
         until(lambda: store("state", "detail"), ["ready", "killed by SIGKILL"])
-        os.kill(supervisor := run_dir.supervisor_pid(run), signal.SIGKILL)
+        supervisor = run_dir.supervisor_pid(run)
+        os.kill(supervisor, signal.SIGKILL)
         assert wait_gone(supervisor, 30)
         output("pybernetes", "up", target)
         output("pybernetes", "down", target)

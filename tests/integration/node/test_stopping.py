@@ -111,7 +111,8 @@ def test_a_pod_that_down_stops_reaches_services_dns_and_the_api_server(kind, tmp
         spec = cluster.spec
         links = interfaces(spec)
         if kind == "unsupervised":
-            os.kill(supervisor := run_dir.supervisor_pid(spec.run), signal.SIGKILL)
+            supervisor = run_dir.supervisor_pid(spec.run)
+            os.kill(supervisor, signal.SIGKILL)
             assert wait_gone(supervisor, 60)
         command("down")
         (note,) = spec.data_dir.glob("nodes/node-2/volumes/*/notes/last")

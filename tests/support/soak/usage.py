@@ -17,15 +17,13 @@ UNMEASURED = ("logs", "images")
 
 def pids(spec: ClusterSpec) -> dict[str, int]:
     """Return the pid of each process; 0 for one that is down."""
-    return {
-        name: (
-            run_dir.supervisor_pid(spec.run)
-            if name == service_faults.SUPERVISOR
-            else run_dir.pid_of(spec.run, name)
-        )
-        or 0
-        for name in service_faults.targets(spec)
-    }
+    return {name: _pid_of(spec, name) or 0 for name in service_faults.targets(spec)}
+
+
+def _pid_of(spec: ClusterSpec, name: str) -> int | None:
+    if name == service_faults.SUPERVISOR:
+        return run_dir.supervisor_pid(spec.run)
+    return run_dir.pid_of(spec.run, name)
 
 
 class Meter:
