@@ -1,4 +1,4 @@
-"""Starts and stops the holder: the process that keeps a rootless pod network's namespaces alive.
+"""Starts and stops a rootless cluster's holder (see `pybernetes.linux.rootless_network`).
 
 When the supervisor is replaced, the holder keeps running, as pods do.
 """

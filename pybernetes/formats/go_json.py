@@ -94,6 +94,9 @@ def first_value(data: bytes) -> Any:
 
 
 def fields(tree: Any) -> dict[str, Any]:
-    """Return an object's members by lower-case name, without null ones; empty for a non-object."""
+    """Return an object's members by lower-case name, without null ones; empty for a non-object.
+
+    Go matches the keys of JSON in any case.
+    """
     members = tree.items() if isinstance(tree, Mapping) else ()
     return {key.lower(): value for key, value in members if value is not None}

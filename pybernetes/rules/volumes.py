@@ -155,8 +155,9 @@ def best_match(
     alone. Ties are ordered differently for each PVC, so that concurrent PVCs do not all choose the
     same PV.
 
-    With `only_reserved`, free PVs are not considered. `is_reachable` tells whether the pod's node
-    can use a PV. If the pre-bound PV is unreachable, the result is None.
+    A PV is *pre-bound* if its claimRef already names the PVC. With `only_reserved`, free PVs are
+    not considered. `is_reachable` tells whether the pod's node can use a PV. If the pre-bound PV is
+    unreachable, the result is None.
 
     Kubernetes' binder differs: it prefers a free PV to a pre-bound one that has more access modes.
     """

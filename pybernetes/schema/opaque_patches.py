@@ -1,5 +1,7 @@
 """How a JSON patch and a merge patch spell the opaque values (`opaque.py`) of their result.
 
+A value's *spelling* is its exact text: the order of its keys, its escapes and its number formats.
+
 Kubernetes applies these two patches to an object's compact JSON, and parses only as deep as it
 must. An object that it has parsed comes out sorted. Everything else keeps its spelling.
 

@@ -88,7 +88,7 @@ def _encode_duration(text: str) -> bytes:
 
 
 def _raw_encoder(type_: Type, _encoder: _EncodeType) -> _Encode:
-    # Field sets are half of most objects, and are written in the quickest way.
+    # managedFields are half of most objects, so their field sets are dumped directly.
     text_of = orjson.dumps if type_.name == _FIELD_SET else opaque.text_of
     return lambda value: b"\x0a" + delimited(text_of(value))
 

@@ -30,7 +30,8 @@ To follow a request such as `kubectl apply`, read these modules in order:
 Some names recur. A `tree` is an object as parsed JSON, and `raw` is that JSON as bytes. An `entry`
 is an object in the watch cache. `served` is a resource in one API version, with its schema; in a
 request, it is the version that the client asked for. `stored` is that resource in its storage
-version. A resource's *strategy* has its own rules (`core/resource.py`).
+version. A resource's *strategy* has its own rules (`core/resource.py`). A *console* is an exec or
+attach session.
 
 The main design decisions:
 

@@ -126,7 +126,7 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
-    # Each of these names a helper process that unpacks one kind of data.
+    # The helper processes that unpack the parts. `volumes` runs for every saved cluster.
     programs = []
     if "images" in places:
         programs.append("images")
@@ -206,7 +206,8 @@ def _reserve_addresses(
     given_networks = overrides.keys() & networks.FLAGS.keys()
     validate(spec)
     preflight.check_flags(spec, overrides)
-    # The archive's own networks rank first, so no address changes if they are free.
+    # The ranks are times of last use, and the earliest wins. The archive's own networks rank
+    # first, so no address changes if they are free.
     ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}
     spec, reservations = networks.choose(spec, given_networks, data_dirs.cidrs_taken(), ranks)
     spec = replace(spec, has_own_pod_cidr="pod_cidr" in given_networks)

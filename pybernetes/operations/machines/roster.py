@@ -77,7 +77,6 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
         }
         if not changes:
             return machines
-        # In a merge patch, None deletes the key.
         data = {id: None if record is None else _encode(record) for id, record in changes.items()}
         try:
             if secret is None:

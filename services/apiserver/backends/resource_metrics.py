@@ -30,7 +30,7 @@ TIMEOUT_S: Final = 5.0
 """Timeout per node agent; a slower node has no metrics."""
 
 _AgentReply = tuple[Sequence[str], pb.UsageReply]
-"""The names of the nodes that one agent (kubelet) serves, and its reply."""
+"""The names of the nodes that one node agent serves, and its reply."""
 
 log = get_logger("resource_metrics")
 

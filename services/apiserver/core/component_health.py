@@ -40,7 +40,7 @@ def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
 
 
 def of_member(number: int, problem: str) -> Json:
-    """Return the status of a member of the store, our replacement for etcd.
+    """Return the status of a member of the store.
 
     An empty `problem` means that the member is healthy.
     """

@@ -29,7 +29,7 @@ class Document:
 
     @cached_property
     def raw(self) -> bytes:
-        """The uncompressed content. `trimmed` copies it, to free the encoder's spare capacity."""
+        """The uncompressed content."""
         return trimmed(self._make())
 
     @cached_property

@@ -1,7 +1,7 @@
 """Routes streaming subresources, and requests for extension API servers.
 
-The subresources are log, exec, attach, portforward and proxy. A "console" is an exec or attach
-session. Each streaming module is imported on first use, to keep startup fast.
+The subresources are log, exec, attach, portforward and proxy. Each streaming module is imported on
+first use, to keep startup fast.
 
 Source: Kubernetes pkg/registry/core/pod/rest/subresources.go and pkg/registry/core/pod/strategy.go
 (streamLocation).

@@ -54,7 +54,7 @@ class ConvertedFields:
         tree = orjson.loads(raw)
         tree["metadata"]["resourceVersion"] = str(revision)
         entry = previous.at(revision)
-        # With the converted JSON cached, the entry needs no webhook call.
+        # Put the converted JSON into the entry's cache, so that it needs no webhook call.
         entry.form(self._served.form, lambda _: orjson.dumps(spelling.spelled(tree, raw)))
         return Delivery("DELETED", entry)
 

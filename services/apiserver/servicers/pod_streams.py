@@ -2,8 +2,6 @@
 
 Each turns its request into the query of the equivalent REST request, so that both share their
 validation, admission and auditing. It then relays the stream to the pod's node agent.
-
-A *console* is an exec or attach session.
 """
 
 import codecs

@@ -3,8 +3,7 @@
 The first worker starts and supervises the others, accepts all connections, and also serves its own
 share. It has three things in common with each of the other workers:
 
-- a *control* socket, for heartbeats and for *questions*: requests that one worker sends to all,
-  such as "return your metrics" or "wait until your caches have this revision";
+- a *control* socket, for heartbeats and for the questions of `storage/coordination.py`;
 - an *inbox* socket for each listening address, through which it passes accepted connections;
 - an eventfd on which the worker counts closed connections, which tells how many are still open.
 """

@@ -1,6 +1,6 @@
 """Runs the synchronous logic of a request, such as validation, without blocking the event loop.
 
-Such a function, a *decision*, cannot await. So it is started again in two cases:
+Such a function, like any decision, cannot await. So it is started again in two cases:
 
 - It raises `MissingInput` if it needs data from the network, such as the response of a conversion
   webhook. The data is fetched and cached before the next attempt.

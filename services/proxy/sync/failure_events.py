@@ -1,8 +1,9 @@
 """Records Warning events about the connections that a Service's endpoints fail.
 
-The relays report the failures that they see. One hidden failure leaves no trace there: a default
-cluster stops using a terminating pod at once, where kube-proxy goes on for up to a second. So if a
-Service has clients when a pod leaves it, the proxy tests whether that pod still accepts.
+The relays report the failures that they see. One kind happens only with kube-proxy, so they cannot
+see it: a default cluster stops using a terminating pod at once, where kube-proxy goes on for up to
+a second. So if a Service has clients when a pod leaves it, the proxy tests whether that pod still
+accepts connections.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ class _Departure(NamedTuple):
     backend: Backend
     balancer: Balancer
     served_count: int
-    """The balancer's count when the backend left."""
+    """The balancer's `served_count` when the backend left."""
     due_s: float
 
 
@@ -70,7 +71,7 @@ class FailureEvents:
         progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Tell `Progress` about the first events that are not recorded yet."""
+        """Yield the Services whose first event may be due, but is not recorded yet."""
         yield from (f"Service {service}" for service in self._tallies.unreported_services())
         for departure in (*self._departures, *self._being_tested):
             if departure.balancer.served_count > departure.served_count:

@@ -34,8 +34,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     """The Auth service: users, roles and permissions.
 
     Changes go through the Raft log. Reads use `tokens.auth`, this member's copy of the users and
-    roles, after `read_barrier` has waited for all committed changes to be applied. `maps_errors`
-    turns a StoreError into a gRPC status.
+    roles, after `read_barrier` has waited for all committed changes to be applied.
     """
 
     def __init__(self, store: Store, tokens: Tokens) -> None:

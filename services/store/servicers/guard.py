@@ -27,7 +27,7 @@ class Guarded:
         admin: frozenset[str] = frozenset(),
         unauthenticated: frozenset[str] = frozenset(),
     ) -> None:
-        """`make` builds a servicer for a store.
+        """`make` builds a servicer on a view of the store that has only the caller's permissions.
 
         `admin` names the methods that require root, `unauthenticated` those that need no
         credentials.

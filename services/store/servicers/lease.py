@@ -14,7 +14,7 @@ from .errors import Context, abort, maps_errors
 
 
 class Lease(rpc_pb2_grpc.LeaseServicer):
-    """The Lease service. `maps_errors` turns a StoreError into a gRPC status."""
+    """The Lease service."""
 
     def __init__(self, store: Store, rng: random.Random) -> None:
         self._store = store

@@ -40,7 +40,6 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     """The Maintenance service: status, alarms, hashes, snapshots and leadership transfer.
 
     `transfers` manages this member's snapshots: `take()` writes one and compacts the Raft log.
-    `@maps_errors` turns a StoreError into a gRPC status.
     """
 
     def __init__(self, store: Store, transfers: Transfers) -> None:

@@ -42,12 +42,7 @@ def register(
     candidates: Candidates,
     rng: random.Random,
 ) -> None:
-    """Register all services on a server.
-
-    `Guarded` adds authentication. Its first argument builds a servicer on a `view` of the store
-    that has only the caller's permissions. `admin` names the methods that require root, and
-    `unauthenticated` those that need no credentials.
-    """
+    """Register all services on a server, behind the authentication of `Guarded`."""
     guarded_kv: Any = Guarded(kv.KV, store, tokens)
     # The wrapper takes the place of `self`, so that its guarded methods are the ones registered.
     kv.KV.register(guarded_kv, rpc.server)

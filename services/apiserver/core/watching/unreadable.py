@@ -1,5 +1,8 @@
 """Decides whether a stored value is an object that can be served, and formats the error if not.
 
+An object is *unreadable* if it cannot be decrypted or decoded, or is stored in a version that its
+CRD no longer has.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/errors.go (KEP-3926).
 """
 

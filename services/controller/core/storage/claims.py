@@ -109,7 +109,6 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     is_copy = volumes.is_local_copy(pvc, observed.storage_class)
     # Unlike the scheduler, this controller checks the access modes even of a pre-bound PV.
     candidates = (volume for volume in observed.candidates if volumes.has_access_modes(volume, pvc))
-    # `only_reserved` accepts only a pre-bound PV.
     pv = volumes.best_match(pvc, candidates, only_reserved=is_delayed or is_copy)
     if pv is not None:
         yield from bind(pv, pvc)

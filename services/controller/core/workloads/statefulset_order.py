@@ -374,7 +374,7 @@ def _delete_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
 
 
 def _pod_events(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
-    """Return the Events for a write's success and failure. `{error}` is filled in if it fails."""
+    """Return the Events for a write's success and failure."""
     subject = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
     failure = f"{subject} failed error: {{error}}"
     return WriteEvents(

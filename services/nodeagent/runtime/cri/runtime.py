@@ -245,7 +245,7 @@ class CriRuntime(ContainerRuntime):
             raise ConnectionError(error.details()) from error
 
     async def remove_image(self, id: str) -> None:
-        # list all containers: other nodes may share the runtime
+        # List all containers, since other nodes may share the runtime.
         request = pb.ListContainersRequest()
         response = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
         if not any(id in (run.image_id, run.image_ref) for run in response.containers):

@@ -1,4 +1,4 @@
-"""The InterPodAffinity plugin for large clusters: it handles all nodes at once, as arrays."""
+"""The vectorised form of the InterPodAffinity plugin."""
 
 import numpy as np
 

@@ -1,4 +1,4 @@
-"""The DynamicResources (DRA) plugin for large clusters, on arrays with one row per node.
+"""The vectorised form of the DynamicResources (DRA) plugin.
 
 Only the nodes without devices are rejected at once. The others are checked one by one, since few
 pods need devices.

@@ -1,4 +1,4 @@
-"""The PodTopologySpread plugin for large clusters: it handles all nodes at once, as arrays.
+"""The vectorised form of the PodTopologySpread plugin.
 
 Pod counts are indexed by domain code, so `pods[domains]` has a count for each node. The formulas
 are those of `plugins/pod_topology_spread.py`.

@@ -1,4 +1,4 @@
-"""The VolumeBinding plugin for large clusters, on arrays with one row per node.
+"""The vectorised form of the VolumeBinding plugin.
 
 Only bound PVCs are checked for all nodes at once. Unbound ones need the plugin, node by node.
 """

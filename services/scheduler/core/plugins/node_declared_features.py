@@ -18,7 +18,6 @@ class NodeDeclaredFeatures:
 
     name = "NodeDeclaredFeatures"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_FEATURES})
-    """The changes after which a pod that this plugin has rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if all(feature in self.node_key(node) for feature in required_by(pod.pod.spec)):

@@ -18,7 +18,6 @@ class NodeName:
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED})
-    """The cluster events after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         node_name = pod.pod.spec.node_name

@@ -22,7 +22,6 @@ class NodePorts:
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED, Change.POD_REMOVED})
-    """The changes after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not pod.host_ports:
@@ -47,7 +46,7 @@ class NodePorts:
             yield Excess(PORT_CONFLICT, amount=count, held=conflicts)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's hostPorts. Large clusters cache results by this and `node_key`."""
+        """Return the pod's hostPorts."""
         return pod.host_ports or None
 
     def node_key(self, node: NodeInfo) -> Hashable:

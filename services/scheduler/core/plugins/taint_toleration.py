@@ -16,7 +16,6 @@ class TaintToleration:
 
     name = "TaintToleration"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
-    """The cluster changes after which a pod that this plugin rejected is tried again."""
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Reject a node with a taint that forbids the pod. Kubernetes: `TaintToleration.Filter`."""
@@ -47,7 +46,7 @@ class TaintToleration:
         return scaled(scores, fewer_is_better=True)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's tolerations. Large clusters cache results by this and `node_key`."""
+        """Return the pod's tolerations."""
         return pod.pod.spec.tolerations
 
     def node_key(self, node: NodeInfo) -> Hashable:

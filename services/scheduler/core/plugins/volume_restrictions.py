@@ -30,7 +30,6 @@ class VolumeRestrictions:
 
     name = NAME
     wakes_on = frozenset({Change.POD_REMOVED, Change.CLAIM, Change.NODE_ADDED})
-    """The cluster changes after which a pod that this plugin rejected is tried again."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster

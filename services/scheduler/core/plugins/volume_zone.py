@@ -27,7 +27,6 @@ class VolumeZone:
 
     name = "VolumeZone"
     wakes_on = frozenset({Change.CLAIM, Change.VOLUME, Change.NODE_ADDED, Change.NODE_LABELS})
-    """The changes after which a pod that this plugin rejected is tried again."""
 
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
