@@ -85,6 +85,7 @@ class EtcdWatch:
 
     async def _receive_batches(self) -> AsyncGenerator[Batch, None]:
         unfinished: list[Change] = []  # changes of a revision that the next fragment may continue
+        delivered_revision = self._start_revision - 1
         try:
             self._has_ordered_progress = has_ordered_progress(await self._member.version())
             self._call = self._member.watch.Watch(self._requests(), metadata=_REQUIRE_LEADER)
@@ -100,6 +101,8 @@ class EtcdWatch:
                 batch, unfinished = _assemble_batch(response, unfinished)
                 if unfinished and not batch.changes:
                     continue
+                _check_order(batch, delivered_revision)
+                delivered_revision = max(delivered_revision, batch.revision)
                 if self._etcd.encryption is not None:
                     batch = await _decrypt(batch, self._etcd.encryption)
                 yield batch
@@ -160,6 +163,17 @@ class EtcdWatch:
         self._etcd.fail_over_from(self._member)
         if self._call is not None:
             self._call.cancel()
+
+
+def _check_order(batch: Batch, delivered_revision: int) -> None:
+    """Raise Unavailable if a batch goes back, so that the watch is reopened where it was.
+
+    A lagging etcd member moves a watch back when it installs a snapshot (etcd issue 20221).
+    """
+    if batch.changes and batch.changes[0].revision <= delivered_revision:
+        raise Unavailable(
+            f"the store sent revision {batch.changes[0].revision} after {delivered_revision}"
+        )
 
 
 async def _decrypt(batch: Batch, encryption: "Transformer") -> Batch:

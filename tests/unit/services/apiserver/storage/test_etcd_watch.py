@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 import grpc
@@ -34,30 +34,30 @@ class SilentStore(pb_grpc.WatchServicer, pb_grpc.MaintenanceServicer):
             self.is_watched.set()
 
 
-async def test_abandoned_watch_raises_unavailable() -> None:
-    store = SilentStore()
+@asynccontextmanager
+async def client_of(store: SilentStore) -> AsyncIterator[Etcd]:
     server = grpc.aio.server()
     pb_grpc.add_WatchServicer_to_server(store, server)
     pb_grpc.add_MaintenanceServicer_to_server(store, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     etcd = Etcd([f"127.0.0.1:{port}"], None)
-    watch = EtcdWatch(etcd, "/registry/", 1)
-
-    async def follow() -> None:
-        async for _ in watch.batches():
-            raise AssertionError("nothing was told")
-
     try:
-        async with asyncio.timeout(10):
-            following = asyncio.ensure_future(follow())
-            await store.is_watched.wait()
-            watch.abandon()
-            with pytest.raises(Unavailable, match="timed out"):
-                await following
+        yield etcd
     finally:
         await etcd.close()
         await server.stop(None)
+
+
+async def test_abandoned_watch_raises_unavailable() -> None:
+    store = SilentStore()
+    async with client_of(store) as etcd, asyncio.timeout(10):
+        watch = EtcdWatch(etcd, "/registry/", 1)
+        first_batch = asyncio.ensure_future(anext(watch.batches()))
+        await store.is_watched.wait()
+        watch.abandon()
+        with pytest.raises(Unavailable, match="timed out"):
+            await first_batch
 
 
 class FragmentingStore(SilentStore):
@@ -76,23 +76,21 @@ class FragmentingStore(SilentStore):
 
 
 async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
-    store = FragmentingStore()
-    server = grpc.aio.server()
-    pb_grpc.add_WatchServicer_to_server(store, server)
-    pb_grpc.add_MaintenanceServicer_to_server(store, server)
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    etcd = Etcd([f"127.0.0.1:{port}"], None)
-    try:
-        async with aclosing(EtcdWatch(etcd, "/registry/", 1).batches()) as batches:
-            received = [await anext(batches), await anext(batches)]
-    finally:
-        await etcd.close()
-        await server.stop(None)
+    async with (
+        client_of(FragmentingStore()) as etcd,
+        aclosing(EtcdWatch(etcd, "/registry/", 1).batches()) as batches,
+    ):
+        received = [await anext(batches), await anext(batches)]
     revisions = [
         ([change.revision for change in batch.changes], batch.revision) for batch in received
     ]
     assert revisions == [([5], 5), ([6, 6, 6, 7], 7)]
+
+
+async def test_a_revision_from_before_the_start_ends_the_watch() -> None:
+    async with client_of(FragmentingStore()) as etcd:
+        with pytest.raises(Unavailable, match="sent revision 5 after 5"):
+            await anext(EtcdWatch(etcd, "/registry/", 6).batches())
 
 
 @pytest.mark.parametrize(
