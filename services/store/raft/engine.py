@@ -381,6 +381,8 @@ class Engine(Library):
 
     def mark_committed(self, peer: str, index: int) -> None:
         """Commit up to a snapshot's index that is already in the log, and apply from the log."""
+        if self.is_leader:  # elected while it read the snapshot; its own first entry commits these
+            return
         self._on_commit(index)
         self.acknowledge_committed(peer)
 

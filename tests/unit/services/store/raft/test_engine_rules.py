@@ -26,6 +26,16 @@ def test_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() -> Non
     assert member.engine.commit_index == 4
 
 
+def test_a_member_that_is_elected_while_it_reads_a_snapshot_commits_as_a_leader() -> None:
+    member = EngineHarness("b", "c", term=1)
+    member.fill_log(1, 1)
+    member.become_leader("b")
+    member.engine.mark_committed("c", 3)
+    assert member.engine.commit_index == 1
+    member.receive_ack("b", 4)
+    assert member.engine.commit_index == 4
+
+
 def test_entry_commits_exactly_when_a_quorum_has_it() -> None:
     member = EngineHarness("b", "c", "d", "e")
     member.become_leader("b", "c")
