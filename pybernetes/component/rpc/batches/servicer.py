@@ -3,7 +3,7 @@
 Each call runs in its own task, with the handler, the errors and the counters of a plain gRPC call.
 
 A stream is *open* until its client half-closes it or the server starts to shut down. It then
-finishes the calls that run, refuses any others, and ends with a message that says so.
+finishes the calls that run, and refuses any others. At a shutdown, its last message says so.
 """
 
 import asyncio
@@ -186,6 +186,8 @@ class _Exchange:
         code = grpc.StatusCode.CANCELLED
         try:
             result = await self._result_of(method, call, deadline_s)
+            if self._outbox.size_bytes >= UNSENT_BYTES_MAX:
+                result = _without_large_response(call, result)
             code = CODES[result.code]
         except asyncio.CancelledError:
             if self._running[call.id].cancelling():
@@ -196,8 +198,6 @@ class _Exchange:
             result = error_result(call.id, code, details, trailers)
         finally:
             method.count_finished(code)
-        if self._outbox.size_bytes >= UNSENT_BYTES_MAX:
-            result = _without_large_response(call, result)
         del self._running[call.id]
         self._queue(result)
 
