@@ -33,6 +33,7 @@ def registry() -> Iterator[str]:
 def environment(tmp_path: Path, registry: str) -> dict[str, str]:
     """The environment of a reader whose checkout is `tmp_path`."""
     shutil.copytree(EXAMPLE, tmp_path / "examples/election")
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
     return os.environ | {
         "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
         "KUBECONFIG": str(tmp_path / "none"),
