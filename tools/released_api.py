@@ -41,6 +41,14 @@ MODULES = {
 """The public names of each module: its `__all__`, or the names defined in it that match the
 pattern.
 """
+INTERNAL_MEMBERS = {
+    "pybernetes.client.ObjectsClient": {"gate", "metrics", "watches"},
+    "pybernetes.client.settle.Components": {"absent"},
+    "pybernetes.pytest.Cluster": {"event_reader"},
+    "pybernetes.pytest.Clusters": {"claim_node_faults"},
+    "pybernetes.pytest.Nodes": {"claim", "close", "describe_healed"},
+}
+"""The members that only our other modules use. They have no underscore, but are not released."""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")
@@ -84,6 +92,7 @@ def class_entries(path: str, cls: type) -> Entries:
     for base in cls.__mro__:
         if base.__module__.startswith("pybernetes."):
             names |= {*vars(base), *inspect.get_annotations(base), *instance_attributes(base)}
+    names -= INTERNAL_MEMBERS.get(path, set())
     public = sorted(name for name in names if not name.startswith("_"))
     yield f"class {path}", public
     for name in (*sorted(names & {"__init__", "__call__"}), *public):
