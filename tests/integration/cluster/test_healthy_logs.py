@@ -29,8 +29,8 @@ FLAGS = {
     "images": "--runtime=process --images=always --stores=3 --transport=h2",
     "docker": "--runtime=docker",
     "cri": "--runtime=cri --transport=h2",
-    "rootless": "",
-    "rootless-full": "--full",
+    "rootless": "--transport=grpcio",
+    "rootless-full": "--full --transport=grpcio",
     "traced": "--full --transport=h2",
 }
 """The flags of `up` in each mode. The modes also cover both transports with 1 and 3 stores."""
