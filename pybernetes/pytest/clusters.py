@@ -396,8 +396,8 @@ def _import_client() -> None:
 def _stop(spec: ClusterSpec) -> None:
     """Stop a cluster of separate processes, and prepare its directory for removal by pytest.
 
-    The supervisor, the process that runs the services, normally cleans up when it is stopped. Only
-    if it does not is `pybernetes down` run, which is slow to start.
+    The supervisor normally cleans up when it is stopped. Only if it does not is `pybernetes down`
+    run, which is slow to start.
     """
     run_dir.discard_pods(spec.run)  # asks for pods to be killed and removed, which is quicker
     supervisor_pid = run_dir.supervisor_pid(spec.run)

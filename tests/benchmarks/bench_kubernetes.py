@@ -117,7 +117,7 @@ def compare_transports(rounds: int) -> None:
     for at, (title, unit) in enumerate(UNITS.items()):
         ours = [values[at] for values in on_grpcio]
         theirs = [values[at] for values in on_h2]
-        record(f"on grpcio: {title}", unit, ours, theirs, peer="ours on h2", transport="grpcio")
+        record(f"on grpcio: {title}", unit, ours, theirs, peer="ours on h2", transport="")
 
 
 def main() -> None:

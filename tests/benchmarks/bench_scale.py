@@ -67,9 +67,7 @@ async def compare_transports(directory: Path, nodes: int, pods: int, rounds: int
                 times_s[transport].append(await time_start(cluster, pods))
             clusters = dict(reversed(clusters.items()))  # so that neither is always the first
     title = f"on grpcio: start of {pods:,} pods on {nodes:,} nodes"
-    record(
-        title, "s", times_s[Pair.GRPCIO], times_s[Pair.H2], peer="ours on h2", transport="grpcio"
-    )
+    record(title, "s", times_s[Pair.GRPCIO], times_s[Pair.H2], peer="ours on h2", transport="")
 
 
 async def time_start(cluster: LocalCluster, pods: int) -> float:

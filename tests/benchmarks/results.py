@@ -28,8 +28,8 @@ Figure = dict[str, Any]
 Tables = dict[str, dict[str, Any]]
 """Each table has `figures` by title, and its method in docs/performance-methods.md.
 
-Optional `labels` replace the recorded names of rows and columns. Optional `omitted_columns` lists,
-by peer, the columns whose figures another table already shows.
+Optional `labels` replace the recorded names of rows and columns; "ratio to PEER" names the ratio
+beside one peer. Optional `omitted_columns` lists, by peer, the columns that another table shows.
 """
 
 

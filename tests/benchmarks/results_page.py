@@ -143,7 +143,12 @@ def _grid(rows: list[dict[str, str]], labels: dict[str, str]) -> str:
 
 def markdown(table: dict[str, Any]) -> str:
     """Return a benchmark's figures, in one Markdown table for each peer."""
-    labels = {"figure": "measurement", "ours": "Pybernetes", **table.get("labels", {})}
+    labels = {
+        "figure": "measurement",
+        "ours": "Pybernetes",
+        "ratio": "ratio",
+        **table.get("labels", {}),
+    }
     measured = {title: each for title, each in table["figures"].items() if each}
     transports = _transports(measured.values())
     rows_by_peer: dict[str, list[dict[str, str]]] = {}
@@ -155,7 +160,11 @@ def markdown(table: dict[str, Any]) -> str:
         for column in table.get("omitted_columns", {}).get(peer, ()):
             del row[column]
         rows_by_peer.setdefault(peer, []).append(row)
-    body = "\n".join(_grid(rows, labels) for rows in rows_by_peer.values())
+    grids = []
+    for peer, rows in rows_by_peer.items():
+        ratio_label = labels.get(f"ratio to {peer}", labels["ratio"])
+        grids.append(_grid(rows, labels | {"ratio": ratio_label}))
+    body = "\n".join(grids)
     commands = " and ".join({f"`{each['command']}`": 0 for each in measured.values()})
     with_transports = f" with transport {' or '.join(transports)}" if transports else ""
     source = f"Measured{_on_processors(measured.values())}{with_transports} by {commands}."

@@ -3,10 +3,10 @@
 The host name selects a listener and then its virtual hosts, the most specific first. The first rule
 that matches wins. For most requests, that is all.
 
-The rest of this module keeps requests from slipping past a *protected* rule, one that restricts
-access, or a *closed* one, which has a fixed error status. A path with escapes or dot segments is
-routed in each way that a backend might read it (see `paths`). And a host with protected Ingresses
-has `locations`: its paths as ingress-nginx would match them, which are checked first.
+The rest of this module keeps requests from slipping past a rule that is protected or closed (see
+`core.routes`). A path with escapes or dot segments is routed in each way that a backend might read
+it (see `paths`). And a host with protected Ingresses has `locations`: its paths as ingress-nginx
+would match them, which are checked first.
 
 For example, `/public` is open and `/admin` needs a password. A request for `/public/../admin` gets
 the rule of `/admin`, and is forwarded as `/admin`.
