@@ -143,11 +143,11 @@ class World:
         }
         for key, item in self.store.data.items():
             plural = key.split("/")[2]
-            if plural in layout:
+            if plural not in layout:
+                self.caches.claims.add(key)
+            elif item.revision > self.caches.revision:
                 entry = self.caches.entry_of(item, layout[plural])
                 self.caches.of(layout[plural]).apply(key, entry, item.revision)
-            else:
-                self.caches.claims.add(key)
         self.caches.claims &= set(self.store.data)
         for entry in list(self.caches.of(IP_ADDRESSES).select("/", Selection())):
             if entry.key not in self.store.data:
