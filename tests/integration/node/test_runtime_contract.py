@@ -183,6 +183,18 @@ async def test_exec_runs_a_command_in_the_container(bench: Bench) -> None:
         await session.close()
 
 
+@pytest.mark.parametrize("bench", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
+async def test_exec_is_disconnected_even_if_closing_it_is_cancelled(bench: Bench) -> None:
+    await bench.sandbox()
+    await bench.start_program("for-ever")
+    session = await bench.runtime.exec(bench.uid, "main", ["cat"], tty=False, stdin=True)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await session.close()
+    with pytest.raises(BrokenPipeError):
+        await session.write(b"abc")
+
+
 async def test_exec_forwards_stdin(bench: Bench) -> None:
     await bench.sandbox()
     await bench.start_program("for-ever")

@@ -89,13 +89,18 @@ class DockerExec:
 
     async def close(self) -> None:
         """Kill the command's process group if it is still running, and close the stream."""
+        try:
+            await self._kill()
+        finally:
+            await self._stream.close()
+
+    async def _kill(self) -> None:
         # These errors mean that the command or its container has already exited.
         with suppress(self._error_type, ProcessLookupError):
             state = await self._wait_for_pid_or_exit()
             if state["Running"]:
                 send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)
                 await wait_until_gone(state["Pid"])
-        await self._stream.close()
 
     async def _wait_for_pid_or_exit(self) -> Any:
         """Return the exec's state, once it has a PID or has exited."""
