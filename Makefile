@@ -10,8 +10,9 @@ $(PIP) uv
 $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint constraints.txt --editable '$(1)' \
 	|| $(PIP) --editable '$(1)'
 endef
-# A .venv is replaced if its creation has failed, or if its interpreter is gone.
-NEW_VENV := $(shell test -x $(BIN)/pip && $(BIN)/python -c 'import pip' 2>/dev/null || echo venv)
+# A .venv is replaced if its creation has failed, or if its interpreter is gone or too old.
+IS_USABLE := import pip, sys; sys.exit(sys.version_info < (3, 14))
+NEW_VENV := $(shell test -x $(BIN)/pip && $(BIN)/python -c '$(IS_USABLE)' 2>/dev/null || echo venv)
 export PYBERNETES_DATA_DIR ?= $(CURDIR)/.pybernetes
 # Compiled once, not by each of the hundreds of processes that tests and clusters start.
 export PYTHONDONTWRITEBYTECODE :=
@@ -95,7 +96,7 @@ try-clients: setup
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 
 upgrade: setup  ## upgrade all dependencies and rewrite constraints.txt
-	$(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.11 --all-extras \
+	$(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.14 --all-extras \
 		--no-header --no-annotate --output-file constraints.txt pyproject.toml
 	rm -rf .venv
 	$(MAKE) setup

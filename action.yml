@@ -30,7 +30,7 @@ inputs:
     description: If true, only put pybernetes and kind on the PATH.
     default: "false"
   python:
-    description: Python 3.11 or newer, for the virtualenv that Pybernetes is installed in. If python3 is older, the action looks for another.
+    description: Python 3.14 or newer, for the virtualenv that Pybernetes is installed in. If python3 is older, the action looks for another.
     default: python3
 
 runs:

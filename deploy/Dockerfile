@@ -1,5 +1,5 @@
 # From the root of the repository: docker build -f deploy/Dockerfile -t pybernetes .
-ARG BASE=python:3.11-slim
+ARG BASE=python:3.14-slim
 FROM $BASE
 ARG PIP_BREAK_SYSTEM_PACKAGES=1
 

@@ -162,7 +162,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
       - name: db
-        image: python:3.11-slim
+        image: python:3.14-slim
         command: [python3, -c, $(PROGRAM)]
         env:
         - {name: ROLE, value: db}
@@ -208,7 +208,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
       - name: web
-        image: python:3.11-slim
+        image: python:3.14-slim
         command: [python3, -c, $(PROGRAM)]
         env:
         - {name: ROLE, value: web}

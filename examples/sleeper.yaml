@@ -13,7 +13,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
       - name: sleeper
-        image: python:3.11-slim
+        image: python:3.14-slim
         command: [python3, -c, "import time; time.sleep(86400)"]
 ---
 apiVersion: v1
@@ -28,5 +28,5 @@ spec:
   - {operator: Exists, effect: NoExecute}
   containers:
   - name: sleeper
-    image: python:3.11-slim
+    image: python:3.14-slim
     command: [python3, -c, "import time; time.sleep(86400)"]

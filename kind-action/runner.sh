@@ -8,22 +8,22 @@ fail() {
     exit 1
 }
 
-# Sets `python`. Argument: the Python to use. `python3` may be too old, as on Ubuntu 22.04, and then
+# Sets `python`. Argument: the Python to use. `python3` may be too old, as on Ubuntu 24.04, and then
 # stands for any other. One with ensurepip is preferred, because only that can fall back on pip.
 choose_python() {
     local candidates=("$1") modules
     if [ "$1" = python3 ]; then
         candidates+=(/usr/bin/python3 "${RUNNER_TOOL_CACHE:-}"/Python/3.*/*/bin/python3)
-        candidates+=(python3.{11..15})
+        candidates+=(python3.14 python3.15)
     fi
     for modules in "ensurepip, sys" sys; do
         for python in "${candidates[@]}"; do
-            if "$python" -I -c "import $modules; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then
+            if "$python" -I -c "import $modules; sys.exit(sys.version_info < (3, 14))" 2>/dev/null; then
                 return
             fi
         done
     done
-    fail "Pybernetes needs Python 3.11 or newer, and $1 is older or missing." \
+    fail "Pybernetes needs Python 3.14 or newer, and $1 is older or missing." \
         "Add actions/setup-python before this step."
 }
 

@@ -66,7 +66,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Collect the crash reports of all processes that this worker starts."""
     text = "crashes(pattern): services may exit with a traceback that matches"
     config.addinivalue_line("markers", text)
-    # After gc.freeze() on Python 3.14, Hypothesis cannot find the references to its own random
+    # After gc.freeze(), Hypothesis cannot find the references to its own random
     # generator.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     stack = ExitStack()

@@ -49,7 +49,7 @@ class Parser(argparse.ArgumentParser):
 
     def _flags(self) -> list[str]:
         """Return the long flags. They are read from the help: argparse has no public list."""
-        text = re.sub(_COLOUR_CODE, "", self.format_help())  # Python 3.14 colours the help
+        text = re.sub(_COLOUR_CODE, "", self.format_help())  # argparse colours the help
         left_column = " ".join(re.findall(_FLAG_COLUMN, text))
         return re.findall(r"--[-\w]+", left_column)
 

@@ -76,7 +76,7 @@ def _add_common_flags(add: Add) -> None:
 
 def _add_base_image_flag(add: Add) -> None:
     help = (
-        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
+        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.14-slim)"
     )
     add("--base-image", metavar="IMAGE", help=help)
 

@@ -23,7 +23,6 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind
@@ -208,7 +207,7 @@ class EventRecorder:
                 self._progress.moved()
                 await self._has_pending.wait()
             self._sending = self._next_batch()
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for event_key in self._sending:
                     tasks.create_task(
                         self._send_with_retries(event_key, self._pending.pop(event_key))

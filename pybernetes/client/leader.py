@@ -26,7 +26,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup, until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from .objects import ObjectsClient
 
@@ -136,7 +136,7 @@ class Elected:
         self._allow_writes_until(deadline_s)
         term = asyncio.timeout_at(deadline_s)
         try:
-            async with term, TaskGroup() as tasks:
+            async with term, asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._keep_renewing(term), name=f"renew-{self._lease_name}")
                 await lead(tasks)
         except TimeoutError:

@@ -28,7 +28,6 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.progress import v1_pb2 as pb
 from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 
 from .objects import ObjectsClient
 
@@ -108,7 +107,7 @@ class Components:
     async def _run_round(self, deadline_s: float, ignore_blocked: bool) -> Round:
         revision = int(await self._client.request_progress())
         absent = self.absent()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             waits = {
                 name: tasks.create_task(
                     _wait_until_idle(stub, revision, deadline_s, ignore_blocked)

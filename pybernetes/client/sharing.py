@@ -11,13 +11,12 @@ Struct, and looks each part up by its bytes, so that equal parts become one Pyth
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
+from sys import intern
 from types import UnionType
 from typing import Any, Final, Generic, TypedDict, get_args, get_origin
 
 import msgspec
 from msgspec.structs import force_setattr
-
-from pybernetes.primitives.memo import intern
 
 from .kinds import T
 

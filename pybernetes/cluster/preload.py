@@ -65,7 +65,4 @@ def keep_memory_shared() -> None:
     The GC would do so by visiting objects, and the type cache by freeing its thousands of names.
     """
     gc.freeze()
-    if sys.version_info >= (3, 13):  # the old name is deprecated there
-        sys._clear_internal_caches()
-    else:
-        sys._clear_type_cache()
+    sys._clear_internal_caches()

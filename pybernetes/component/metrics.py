@@ -8,11 +8,10 @@ imported at the first scrape.
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from itertools import accumulate
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
-
-from pybernetes.primitives.cached import cached_property
 
 from . import log_queue
 

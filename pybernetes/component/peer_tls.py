@@ -2,15 +2,14 @@
 
 OpenSSL refuses certificates that Go accepts, such as one with its CA's subject, and `ssl` has no
 hook to overrule it. So after a refusal we connect once more, and verify the certificate ourselves
-before any request is sent. That cannot replace OpenSSL: `ssl` shows the server's intermediate CAs
-only from Python 3.13 on.
+before any request is sent. That cannot replace OpenSSL: our check sees no intermediate CAs.
 """
 
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
+from functools import cached_property
 from typing import Any, Final, TypeVar
 
-from pybernetes.primitives.cached import cached_property
 from pybernetes.transport import key_pairs
 
 from .clock import SystemClock

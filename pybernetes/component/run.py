@@ -16,7 +16,7 @@ from pybernetes import logs, own_process
 from pybernetes.linux import activation, unused_memory
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup, leaves, until_tick_s
+from pybernetes.tasks import leaves, until_tick_s
 from pybernetes.transport.event_loop import EventLoop
 
 from . import config as configuration
@@ -73,7 +73,7 @@ async def serve(
 ) -> None:
     """Run a service until `stop`. A crash in any of its tasks is a crash of the process."""
     try:
-        async with AsyncExitStack() as resources, TaskGroup() as tasks:
+        async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
             service = await start(config, tasks, resources)
             if not service.once:
                 await stop.wait()

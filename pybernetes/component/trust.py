@@ -1,7 +1,6 @@
 """TLS client contexts that accept the certificate chains that Go's crypto/x509 accepts.
 
-`ssl.create_default_context` does not: since Python 3.13 it refuses a CA without a key usage
-extension, and before 3.13 it refuses an intermediate CA or a leaf as the trust anchor.
+`ssl.create_default_context` does not: it refuses a CA without a key usage extension.
 """
 
 import os

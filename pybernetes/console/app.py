@@ -17,7 +17,6 @@ from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.event_loop import EventLoop
 
 from . import live, terminal
@@ -93,7 +92,7 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
         )
     async with connecting as clients:
         user = await _read_user_name(clients)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             cluster = Cluster(
                 clients, user, options.components, tasks, options.hint, options.faults
             )

@@ -24,7 +24,6 @@ from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from .changes import Changes
 from .connection import ConnectionState
@@ -80,7 +79,7 @@ class Watcher:
         access = self._sources.clients.access
         components = self._sources.components
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for kind in KINDS:
                     self._add_feed(kind, tasks)
                 tasks.create_task(self._recheck_after_outages(self._sources.connection))

@@ -20,7 +20,6 @@ from aiohttp import WSCloseCode, WSMsgType, web
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest, NotFound, TooManyRequests
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 
 from .channels import CHANNELS, Call, View
 from .cluster import Cluster
@@ -50,7 +49,7 @@ class Page:
         cluster = self._cluster
         welcome = {"user": cluster.user, "server": cluster.server, "namespace": cluster.namespace}
         await self._send({"session": session, **welcome})
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             reporting = tasks.create_task(self._report_connection())
             violation = await self._receive(tasks)
             for task in (reporting, *self._channels.values()):

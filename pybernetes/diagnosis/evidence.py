@@ -3,6 +3,7 @@
 All reads use the caller's credentials.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
@@ -24,7 +25,6 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
-from pybernetes.tasks import TaskGroup
 
 from .core import shared_ports, tracer
 from .core.findings import Finding, LogRequest
@@ -72,7 +72,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
         except errors.ApiError as error:
             gaps.add(Gap.of("pods/log", error))
 
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for request in requests[:LOGS_MAX]:
             tasks.create_task(read(request))
     completed = []
@@ -142,7 +142,7 @@ async def read_reports(
 
     snapshot.sync_errors = ()
     snapshot.listeners = {}
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(read("controller", read_controller))
         # Skip the proxy if the cluster is known to have none, as on macOS. If no address at all is
         # known, try anyway, so that the failure is recorded as a gap.

@@ -23,7 +23,6 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.policy.model import GATEWAY
-from pybernetes.tasks import TaskGroup
 
 from .core import dns, gateway_objects, ingress_problems, volume_nodes
 from .core.findings import Ref, resource_name
@@ -56,7 +55,7 @@ async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
                 if task is not asyncio.current_task():
                     task.cancel()
 
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(run(call)) for call in work]
     if failures:
         raise failures[0]

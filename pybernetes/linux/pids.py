@@ -184,11 +184,11 @@ def _watch_in_thread(pid: int) -> int:
 
 def _wait_for_child(pid: int) -> bool:
     """Block until a child has exited, without reaping it; return False if that is not possible."""
-    if sys.platform == "linux":  # macOS has os.waitid only from Python 3.13 on
-        with suppress(ChildProcessError):
-            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-            return True
-    return False
+    try:
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:

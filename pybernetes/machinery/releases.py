@@ -10,10 +10,9 @@ API that belong to it, and under `needs`, the features that it depends on.
 
 import re
 from collections.abc import Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
 if TYPE_CHECKING:

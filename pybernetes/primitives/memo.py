@@ -144,12 +144,6 @@ def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
     return cast(F, cached)
 
 
-intern: Final[Callable[[str], str]] = (
-    memoized(lambda text: text) if sys.version_info[:2] == (3, 12) else sys.intern
-)
-"""Return a shared copy of a string. Python 3.12 never frees what `sys.intern` returns."""
-
-
 def forget_memoized() -> None:
     """Empty the caches of all memoized functions."""
     _budget.shrink_to(0)

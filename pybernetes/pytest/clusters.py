@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
@@ -30,7 +30,6 @@ from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
 from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
 from pybernetes.operations.faults import service_faults
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.unset import UnsetStr, is_unset
 
 from .background import Background

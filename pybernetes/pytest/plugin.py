@@ -5,8 +5,6 @@ Pybernetes module until a fixture is used. It also uses only the API of pytest 6
 no stash, no new-style hook wrapper, and no annotation is evaluated.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -16,7 +16,6 @@ import yaml
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.tasks import TaskGroup
 
 from .forms import invalid
 
@@ -219,7 +218,7 @@ async def wait(
                     pass  # relist
     except TimeoutError:
         pass  # explained below
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         events_task = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
         diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""

@@ -1,11 +1,11 @@
 """The interface to types that have an OpenAPI schema instead of a protobuf message (CRDs)."""
 
 from collections.abc import Callable, Iterator
+from functools import cached_property
 from typing import Protocol
 
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.primitives.cached import cached_property
 
 from .shapes import Shape, ShapedType
 from .types import Checker

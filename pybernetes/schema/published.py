@@ -4,9 +4,9 @@ A built-in type's schema is derived from its protobuf message. A CRD brings its 
 """
 
 from collections.abc import Callable, Mapping
+from functools import cached_property
 
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 
 from .types import Field, Type
 

@@ -10,12 +10,12 @@ import copy
 import enum
 import json
 from collections.abc import Iterator, Mapping
+from functools import cached_property
 from typing import Any, Final, Literal, Protocol
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
 PACKAGE: Final = "kube."

@@ -12,7 +12,6 @@ from pybernetes.formats.channels import RESIZE, STDERR, STDIN, STDOUT
 from pybernetes.machinery.errors import Internal, Timeout
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected, MessageTooBig
 
@@ -65,7 +64,7 @@ class Session:
             await self._relay(call, console)
             return
         spdy_console = SpdyConsole(opening, self._start_request, self._offered_protocols)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             receiving = tasks.create_task(spdy_console.run(), name="exec-receive")
             await spdy_console.wait_for_streams()
             await self._relay(call, spdy_console)
@@ -77,7 +76,7 @@ class Session:
         If the client leaves first, the relay ends once the process has received all of its input.
         """
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 input_task = tasks.create_task(self._relay_input(call, console), name="exec-input")
                 await self._relay_output(call, console)
                 input_task.cancel()

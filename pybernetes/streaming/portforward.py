@@ -24,7 +24,6 @@ from pybernetes.machinery.errors import ApiError, BadRequest, Forbidden
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening, Socket
 from pybernetes.transport.http.reply import Disconnected, MessageTooBig
 from pybernetes.transport.pipes import Pipe
@@ -120,7 +119,7 @@ class PortForward:
         session = SpdySession(pipe, streams_max=STREAMS_MAX)
         pairs: dict[str, _StreamPair] = {}
         try:
-            async with TaskGroup() as tasks, aclosing(session.opened()) as streams:
+            async with asyncio.TaskGroup() as tasks, aclosing(session.opened()) as streams:
                 async for stream in streams:
                     stream_type = stream.headers.get("streamtype", "")
                     port = _parse_port(stream.headers.get("port", ""))
@@ -191,7 +190,7 @@ class PortForward:
             for channel in (client_side.data_channel, client_side.error_channel):
                 await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
         serving = []
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for client_side, port in zip(client_sides, self._ports, strict=True):
                 serve_call = self._serve_channel(agent, client_side, port)
                 serving.append(tasks.create_task(serve_call, name="port-forward"))
@@ -323,7 +322,7 @@ class _ChannelClientSide:
 async def _relay(client_side: ClientSide, pod_side: Tunnel, idle: Idle) -> None:
     """Relay both ways until both sides reach EOF or either aborts."""
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             abort_watcher = tasks.create_task(
                 _raise_on_abort(client_side), name="port-forward-watch"
             )

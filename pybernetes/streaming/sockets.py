@@ -14,7 +14,6 @@ from typing import Any, Final, Protocol
 
 from pybernetes.formats.channels import BEARER, Framing
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Socket
 
 PROTOCOLS: Final = "sec-websocket-protocol"
@@ -81,7 +80,7 @@ async def run_send_only(socket: Socket, sender: Coroutine[Any, Any, None]) -> No
     Raises Disconnected, and any error of `sender`.
     """
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             running = {tasks.create_task(sender), tasks.create_task(_discard_until_closed(socket))}
             await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
             for task in running:

@@ -19,7 +19,6 @@ from pybernetes.formats.channels import (
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.spdy import frames
@@ -89,7 +88,7 @@ class SpdyConsole:
 
     async def run(self) -> None:
         """Accept streams, and read all the input that the client sends until it disconnects."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             async for stream in self._session.opened():
                 channel = _CHANNEL_BY_STREAM_TYPE.get(stream.headers.get("streamtype", ""))
                 if channel is None or channel in self._streams:

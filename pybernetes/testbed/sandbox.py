@@ -26,7 +26,6 @@ from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.component import yaml_text
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.services.nodeagent.runtime.localhost import connect_or_close
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
 from .process import PYTHON, START_S, Reaper
@@ -145,7 +144,7 @@ class Sandbox:
 
     def _spawn(self, work: Coroutine[Any, Any, None], owned: socket.socket) -> asyncio.Task[None]:
         """Run a task until `aclose`, and close the socket `owned` when it ends."""
-        # Not in a TaskGroup, which would have to be left by the task that entered it.
+        # Not in a asyncio.TaskGroup, which would have to be left by the task that entered it.
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -162,7 +161,7 @@ class Sandbox:
             ]
             self._channel = channel
             to_proxy = partial(_connect_on_host, self._proxy_port)
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for listener in listeners:
                     tasks.create_task(self._forward(listener, to_proxy))
 

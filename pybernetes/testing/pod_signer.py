@@ -34,7 +34,6 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.releases import NEWEST
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 
 CA_LIFETIME: Final = timedelta(days=3650)
 BACKDATED: Final = timedelta(minutes=4)
@@ -107,7 +106,7 @@ class Signer:
         await client.list(PodCertificateRequest, "default")  # NotFound if they are not served
         await client.create(ClusterTrustBundle, self.bundle())
         queue: WorkQueue[tuple[str, str]] = WorkQueue()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks, release=NEWEST)
             cache = informers.of(
                 PodCertificateRequest, field_selector=f"spec.signerName={self.name}"

@@ -177,12 +177,7 @@ def client_certificate_of(tls: ssl.SSLObject | None) -> tuple[bytes | None, byte
 
 def chain_of(tls: ssl.SSLObject) -> list[bytes]:
     """Return a peer's certificate (DER) and the intermediates that it has sent."""
-    inner: Any = tls._sslobj  # type: ignore[attr-defined]  # public from Python 3.13 on
-    sent = [
-        ssl.PEM_cert_to_DER_cert(certificate.public_bytes())
-        for certificate in inner.get_unverified_chain() or ()
-    ]
-    return sent or [tls.getpeercert(binary_form=True) or b""]
+    return tls.get_unverified_chain() or [tls.getpeercert(binary_form=True) or b""]
 
 
 def _trust_for_any_use(context: ssl.SSLContext, certificate: bytes) -> None:

@@ -5,8 +5,6 @@ import socket
 from collections.abc import Callable
 from typing import Final, Protocol, TypeVar
 
-from pybernetes.tasks import TaskGroup
-
 from .http.reply import Disconnected
 
 CHUNK_BYTES: Final = 256 << 10
@@ -78,7 +76,7 @@ async def relay(left: P, right: P, half_close: Callable[[P], None] | None = None
 
     is_complete = True
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(copy(left, right))
             tasks.create_task(copy(right, left))
     except* OSError:

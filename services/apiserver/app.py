@@ -9,7 +9,6 @@ from contextlib import AsyncExitStack
 from functools import partial
 
 from pybernetes.component.run import Service
-from pybernetes.tasks import TaskGroup
 
 from .config import Config
 from .reading.conversions import Conversions
@@ -83,7 +82,7 @@ async def _drain(base: Foundation, servers: Servers, withdraw: background.Withdr
         await withdraw()
     base.caches.stop()
     servers.rpc.health.end()  # ends the streams of batches, which would hold up both drains
-    async with TaskGroup() as draining:
+    async with asyncio.TaskGroup() as draining:
         draining.create_task(base.worker.stop_others())
         await servers.http.drain(DRAIN_S)  # first, because gRPC calls may use its connections
         await servers.rpc.drain(DRAIN_S)

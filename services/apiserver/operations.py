@@ -4,6 +4,7 @@ A request arrives here after authorization. This module decodes its body and dis
 to `reading/` or `writing/`.
 """
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -17,7 +18,6 @@ from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
-from pybernetes.tasks import TaskGroup
 
 from .auth.authn import User
 from .auth.reviews import Reviews
@@ -360,7 +360,7 @@ class Operations:
                     )
 
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for _ in islice(list_result.items, DELETES_MAX):  # no more tasks than objects
                     tasks.create_task(delete_remaining())
         except* ApiError as failures:

@@ -12,7 +12,6 @@ from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.tasks import TaskGroup
 
 from .core.actions import (
     Action,
@@ -217,7 +216,7 @@ class Performer:
                     tasks.create_task(work(actions, tasks, slow_start=True))
 
         # Workers share an iterator, so each action is taken by exactly one of them.
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(work(iter(creates), tasks, slow_start=True))
             shared_others = iter(others)
             for _ in range(min(len(others), CONCURRENCY_MAX)):
@@ -253,7 +252,7 @@ class Performer:
                 self._log.info("contents deleted", namespace=namespace, resource=resource.plural)
 
         for start in range(0, len(resources), COLLECTIONS_MAX):
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for resource in resources[start : start + COLLECTIONS_MAX]:
                     tasks.create_task(delete(resource))
         if failures:

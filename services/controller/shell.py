@@ -8,6 +8,7 @@ it is "settled": the caches show the writes of its last reconcile. Otherwise a R
 example, would create its pods twice. Kubernetes uses `ControllerExpectations` for that purpose.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from datetime import datetime
 from functools import partial
@@ -22,7 +23,6 @@ from pybernetes.component.rpc.progress import Blocked, Progress
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from .core.actions import Action, RecheckAt, written_kinds
 from .perform import RecordWrite
@@ -172,7 +172,7 @@ class Controller(Generic[K, S]):
         for key in self._initial_keys():
             self.queue.add(key)
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for i in range(max(workers, self._workers_min)):
                     tasks.create_task(self._work(), name=f"{self.name}-{i}")
         finally:

@@ -16,7 +16,7 @@ from pybernetes.component import run
 from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.tasks import TaskGroup, leaves
+from pybernetes.tasks import leaves
 
 T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
@@ -135,7 +135,7 @@ async def run_with_retries(
     failures = 0
     while True:
         started_s = loop.time()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             task = tasks.create_task(attempt(), name=what)
         if results:
             return results[0]

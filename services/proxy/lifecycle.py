@@ -15,7 +15,6 @@ from typing import Final
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from .dns.server import DnsServer
 from .relay import handover
@@ -143,6 +142,6 @@ class Lifecycle:
         for server in self._dns:
             server.stop_receiving()
         with suppress(TimeoutError):
-            async with asyncio.timeout(drain_s), TaskGroup() as tasks:
+            async with asyncio.timeout(drain_s), asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._listeners.drain_datagrams(UDP_GRACE_S))
                 await self._http_routes.drain_with(engine.drain(), keeps_idle=True)

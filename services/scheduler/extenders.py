@@ -5,6 +5,7 @@ Filters run in sequence, each on the nodes that the previous one passed; scoring
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """
 
+import asyncio
 import base64
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -20,7 +21,6 @@ from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Internal
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from .core import extenders as core
 from .core.extenders import ExtenderResult
@@ -107,7 +107,7 @@ class Extenders:
                 rejected |= await self._filter(client, pod, nodes)
                 nodes = [node for node in nodes if node.name not in rejected]
         scores = {node.name: totals[node.name] for node in nodes}
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             scoring = [
                 tasks.create_task(self._prioritize(client, pod, nodes))
                 for client in self._clients_for(pod)

@@ -22,7 +22,6 @@ from pybernetes.client.informer import Informers
 from pybernetes.component.clock import Clock
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from .bind.cycle import BindingCycle
 from .bind.pods import Outcome
@@ -186,7 +185,7 @@ class Scheduler:
         log.info("scheduling", waiting=len(self.queue))
         slots = self._slots = asyncio.Semaphore(self._binds_max)
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for cycle in count(1):
                     await slots.acquire()
                     queued = await self._next_pod()

@@ -4,6 +4,7 @@ The `PreemptionEvaluator` finds the candidates, `Preemptor` chooses one, and `Ev
 calls. `Preemptor` also maintains the evaluator's `pdbs` and `evicted`.
 """
 
+import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -20,7 +21,6 @@ from pybernetes.component.metrics import Histogram
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 
 from .core.framework import PluginError, PodInfo, Profile
 from .core.nominations import Nominations
@@ -64,7 +64,7 @@ class Evictor:
         self, preemptor: Pod, victims: Iterable[PodInfo], node: str
     ) -> list[PodInfo]:
         """Evict victims concurrently; return those whose deletion failed."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             evictions = [
                 (victim, tasks.create_task(self._evict_one(preemptor, victim.pod, node)))
                 for victim in victims

@@ -21,7 +21,7 @@ FULL = 110
 IDLE_S = 20.0
 SETTLE_S = 5.0
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 
 
 def main() -> None:

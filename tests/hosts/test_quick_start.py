@@ -49,7 +49,7 @@ def test_pod_from_an_image_serves_http(vm):
 
 
 def test_in_docker_pod_serves_http_only_on_loopback(vm):
-    vm.user("pybernetes down --purge; docker import /opt/images/python.tar python:3.11-slim")
+    vm.user("pybernetes down --purge; docker import /opt/images/python.tar python:3.14-slim")
     quick_start(vm, f"{UP} --in-docker")
     vm.user("kubectl create ingress web --rule 'web.localhost/*=web:80'")
     assert vm.user(FETCH_INGRESS) == "hello"

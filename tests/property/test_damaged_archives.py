@@ -5,8 +5,8 @@ import json
 import platform
 import random
 import re
-import sys
 import tarfile
+from compression import zstd
 from pathlib import Path
 
 import pytest
@@ -16,11 +16,6 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images import archives
 from pybernetes.engine.images.store import UnpackingStore
 from tests.support.image_layers import OCI, Entry, describe, digest_of, image, layer
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 SEED = 1
 DAMAGES = 20

@@ -93,7 +93,7 @@ def pod() -> Pod:
     mounts = [{"name": each["name"], "mountPath": f"/{each['name']}"} for each in VOLUMES]
     container = {
         "name": "main",
-        "image": "python:3.11-slim",
+        "image": "python:3.14-slim",
         "command": ["sh", "-c", "trap exit TERM; sleep 1000 & wait"],
         "volumeMounts": mounts,
     }

@@ -23,7 +23,7 @@ from .builders import pod_tree
 from .object_store import ObjectRef
 from .objects import FakeObjects
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 WITHIN_S = 60.0
 SLEEP = "trap exit TERM; sleep 1000 & wait"
 """A script that runs until SIGTERM."""

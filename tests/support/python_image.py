@@ -12,7 +12,7 @@ from pathlib import Path
 
 from .image_layers import busybox_program
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
 
 ENV = ("PATH=/usr/local/bin:/usr/bin:/bin", "LD_LIBRARY_PATH=/usr/local/lib:/lib")

@@ -96,6 +96,8 @@ UNSHARE = (
     "sh",
 )
 """A command prefix: run as root of new namespaces, without the host's /run and cgroups."""
+PYTHON_OF_RELEASES = Path("/usr/bin/python3.11")
+"""The oldest Python that a release has supported, where every user can run it."""
 CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"
 REQUIREMENTS = {
     "root": Requirement(advice="run as root", check=lambda: os.geteuid() == 0),
@@ -187,6 +189,9 @@ REQUIREMENTS = {
         advice="allow unprivileged user namespaces",
         check=lambda: _output(*UNSHARE, "true") is not None,
         required_in_ci=False,
+    ),
+    "python3.11": Requirement(
+        advice="install Debian 12's python3.11", check=PYTHON_OF_RELEASES.exists
     ),
     "glibc-2.39": Requirement(
         advice="use a distribution with glibc 2.39",

@@ -31,7 +31,7 @@ from . import local_containerd, one_node
 
 _ids = SystemIds()
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 WITHIN_S = 60.0
 NETWORK = free_network()
 LISTENER = """

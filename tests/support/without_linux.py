@@ -57,7 +57,6 @@ LINUX_ONLY = {
         "setxattr",
         "splice",
         "unshare",
-        "waitid",  # macOS has it from Python 3.13 on
     ),
     fcntl: ("F_GETPIPE_SZ", "F_SETPIPE_SZ"),
     resource: ("prlimit",),
@@ -236,7 +235,7 @@ def imitate() -> None:
             delattr(module, name)
     vars(import_module("tempfile"))["_O_TMPFILE_WORKS"] = False
     vars(import_module("shutil"))["_copyxattr"] = lambda *_, **__: None
-    vars(os)["process_cpu_count"] = os.cpu_count  # from Python 3.13 on, it uses sched_getaffinity
+    vars(os)["process_cpu_count"] = os.cpu_count  # the real one uses sched_getaffinity
     vars(selectors)["DefaultSelector"] = selectors.PollSelector
     vars(fcntl).update(fcntl=_fcntl, F_GETPATH=F_GETPATH, F_FULLFSYNC=F_FULLFSYNC)
     setattr(subprocess.Popen, "__init__", _popen)  # noqa: B010

@@ -230,14 +230,6 @@ def test_product_code_does_not_use_ssl_create_default_context() -> None:
 
 
 @pytest.mark.core
-def test_product_code_creates_only_our_task_group() -> None:
-    """See `pybernetes.tasks`. Annotations may name asyncio's."""
-    product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
-    asyncios = re.compile(r"asyncio\.TaskGroup\(\)|from asyncio import .*TaskGroup")
-    assert [path for path in product if asyncios.search((ROOT / path).read_text())] == []
-
-
-@pytest.mark.core
 def test_product_code_gives_no_pipe_to_the_event_loop() -> None:
     """uvloop closes such a descriptor twice; use `add_reader` and `add_writer`."""
     product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]

@@ -5,8 +5,8 @@ Both GitHub actions run this. It needs only the standard library, and any `pytho
 
 import sys
 
-if sys.version_info < (3, 11):  # noqa: UP036
-    sys.exit(f"Pybernetes needs Python 3.11 or newer, and {sys.executable} is older.")
+if sys.version_info < (3, 14):
+    sys.exit(f"Pybernetes needs Python 3.14 or newer, and {sys.executable} is older.")
 
 from installers import main
 

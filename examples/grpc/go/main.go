@@ -59,7 +59,7 @@ func deployment() *apps.Deployment {
 					TerminationGracePeriodSeconds: proto.Int64(1),
 					Containers: []*core.Container{{
 						Name:    "hello",
-						Image:   "python:3.11-slim",
+						Image:   "python:3.14-slim",
 						Command: []string{"sh", "-c", "echo Hello from Go; exec sleep 3600"},
 					}},
 				},

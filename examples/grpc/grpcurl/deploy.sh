@@ -18,7 +18,7 @@ grpc=(grpcurl -cacert "$PYBERNETES_GRPC_CA" -cert "$PYBERNETES_GRPC_CERT" -key "
         "terminationGracePeriodSeconds": 1,
         "containers": [{
           "name": "hello",
-          "image": "python:3.11-slim",
+          "image": "python:3.14-slim",
           "command": ["sh", "-c", "echo Hello from grpcurl; exec sleep 3600"]
         }]
       }

@@ -42,7 +42,7 @@ const name = "hello-node";
 const labels = { app: name };
 const container = {
   name: "hello",
-  image: "python:3.11-slim",
+  image: "python:3.14-slim",
   command: ["sh", "-c", "echo Hello from Node; exec sleep 3600"],
 };
 const metadata = new grpc.Metadata();

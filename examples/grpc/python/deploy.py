@@ -20,7 +20,7 @@ NAME = "hello-python"
 LABELS = {"app": NAME}
 CONTAINER = {
     "name": "hello",
-    "image": "python:3.11-slim",
+    "image": "python:3.14-slim",
     "command": ["sh", "-c", "echo Hello from Python; exec sleep 3600"],
 }
 DEPLOYMENT = apps.Deployment(

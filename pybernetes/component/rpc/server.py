@@ -10,6 +10,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Iterable
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 import grpc
@@ -20,10 +21,8 @@ from pybernetes.formats.x509 import names_of
 from pybernetes.linux import activation
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Internal
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.memo import memoized
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method, Methods
 from pybernetes.transport.peer import Peer
 
@@ -191,7 +190,7 @@ class RpcServer:
     async def drain(self, grace_s: float) -> None:
         """Report NOT_SERVING, give calls in flight `grace_s` to finish, then cancel them."""
         self.health.end()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for server in self._servers_in_use:
                 tasks.create_task(server.stop(grace_s))
 

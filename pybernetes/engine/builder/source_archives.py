@@ -2,19 +2,14 @@
 
 import bz2
 import lzma
-import sys
 import tarfile
 import zlib
+from compression.zstd import ZstdError
 from typing import IO, Any, cast
 
 from isal import isal_zlib
 
 from ..images.tar_format import ENCODING, ENCODING_ERRORS, StrictHeader, decompress
-
-if sys.version_info >= (3, 14):
-    from compression.zstd import ZstdError
-else:
-    from backports.zstd import ZstdError
 
 BZIP2_MAGIC = b"BZh"
 XZ_MAGIC = b"\xfd7zXZ\0"

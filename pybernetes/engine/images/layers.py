@@ -25,7 +25,6 @@ from pybernetes.linux.users import Ids
 from pybernetes.linux.xattrs import TRUSTED_OVERLAY, USER_OVERLAY, xattr_names
 from pybernetes.primitives.batches import batches
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.manifests import Blob, ImageError, digest_of, layer_names
@@ -82,7 +81,7 @@ async def ensure(
     stored_names: tuple[str, ...] = ()
     latest_task: asyncio.Task[None] | None = None
     try:
-        async with TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:
             for blob, diff_id, chain_id in zip(blobs, diff_ids, layer_names(diff_ids), strict=True):
                 name = store.layer_name(chain_id)
                 layer = _IncomingLayer(

@@ -3,7 +3,6 @@
 Source: OCI image specification, layer.md; pax(1).
 """
 
-import sys
 import tarfile
 from collections.abc import Iterator
 from tarfile import TarInfo
@@ -34,10 +33,8 @@ def decompress(file: IO[bytes], magic: bytes) -> Any:
 
         return igzip.open(file, "rb")  # type: ignore[no-untyped-call]
     if magic.startswith(ZSTD_MAGIC) or magic[1:].startswith(ZSTD_SKIPPABLE_MAGIC):
-        if sys.version_info >= (3, 14):
-            from compression import zstd
-        else:
-            from backports import zstd
+        from compression import zstd
+
         return zstd.open(file, "rb")
     return file
 

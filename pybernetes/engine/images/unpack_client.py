@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 UNPACK = f"""import sys; sys.path += sys.argv[4:]
 from {__package__}.unpack import main; sys.exit(main(*sys.argv[1:4]))"""
 """The code for `python -c`. It takes three arguments for `main`, and then the import paths."""
-PACKAGES = ("pybernetes", "isal", "backports.zstd")
-"""The packages that the unpacker imports; Python 3.14 has zstd in its standard library."""
+PACKAGES = ("pybernetes", "isal")
+"""The packages that the unpacker imports."""
 FREE_BYTES_MIN = 256 << 20
 """Disk space that unpacking a layer must leave free."""
 
@@ -88,10 +88,8 @@ def _import_paths() -> tuple[str, ...]:
     """Return the import paths of PACKAGES, which `python -S` lacks."""
     paths = []
     for name in PACKAGES:
-        with suppress(ModuleNotFoundError):
-            spec = find_spec(name)
-            if spec is not None and spec.origin is not None:
-                # For example, site-packages/backports/zstd/__init__.py gives site-packages.
-                package_depth = len(name.split("."))
-                paths.append(str(Path(spec.origin).parents[package_depth]))
+        spec = find_spec(name)
+        if spec is not None and spec.origin is not None:
+            # For example, site-packages/isal/__init__.py gives site-packages.
+            paths.append(str(Path(spec.origin).parents[1]))
     return tuple(dict.fromkeys(paths))

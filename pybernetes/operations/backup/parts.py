@@ -19,6 +19,7 @@ import subprocess
 import sys
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from compression import zstd
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -30,11 +31,6 @@ from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.prctl import die_with_parent
 from pybernetes.primitives.batches import batches
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 FRAME_BYTES: Final = 4 << 20
 """A frame ends once it has this much uncompressed data."""

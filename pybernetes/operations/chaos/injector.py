@@ -28,7 +28,6 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts.node_faults import Fault as NodeFault
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.phrases import format_names
-from pybernetes.tasks import TaskGroup
 
 from ..faults import node_faults, service_faults
 from ..faults.service_faults import SUPERVISOR, NotRunning, Paused
@@ -91,7 +90,7 @@ class Injector:
         self._unfinished_faults = len(schedule)
         application_faults = [fault for fault in schedule if fault.kind in APPLICATION_KINDS]
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for fault in schedule:
                     if fault.kind not in APPLICATION_KINDS:
                         tasks.create_task(self._inject_process_fault(fault))

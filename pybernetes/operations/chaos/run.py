@@ -17,7 +17,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import crashes
 from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup, leaves
+from pybernetes.tasks import leaves
 
 from ..faults import service_faults
 from . import interruption, load, nodes, pods, verdict
@@ -159,7 +159,7 @@ async def _inject(
     """Inject the faults while sending requests to the API server and the URL, and checking."""
     observed = Observations()
     has_recovered = asyncio.Event()
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         # Each task repeats a request until it is cancelled, and adds the results to its list.
         get_namespace = partial(client.get, Namespace, "default")
         load_tasks = [tasks.create_task(load.repeat(get_namespace, observed.api))]

@@ -20,7 +20,6 @@ from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.linux.files import replace_file
-from pybernetes.tasks import TaskGroup
 
 from . import container, ports, tunnel
 
@@ -57,7 +56,7 @@ class Forwarder:
             print("ready", flush=True)
             # This closes the pipe that `up` reads, and sends any later output to stderr.
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 guard = tasks.create_task(self._stop_container_if_lock_is_deleted())
                 await self._apply_reports(reader)
                 guard.cancel()

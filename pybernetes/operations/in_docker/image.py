@@ -143,7 +143,7 @@ def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
         last_lines = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
         failure = Restriction(
             "The build needs the base image's registry and PyPI",
-            "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"
+            "set HTTPS_PROXY, or choose an image with Python 3.14 or newer and pip with"
             " `pybernetes up --in-docker --base-image IMAGE`",
         )
         raise ClusterError("\n  ".join(["cannot build the image:", *last_lines]) + f"\n{failure}")

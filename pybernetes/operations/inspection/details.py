@@ -16,7 +16,6 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
-from pybernetes.tasks import TaskGroup
 
 from ..table import table
 from .status import RESPONSE_TIMEOUT_S
@@ -31,7 +30,7 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
     """
 
     async def query_both() -> dict[str, Json]:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             queries = {
                 name: tasks.create_task(_query(spec, name, read))
                 for name, read in (("controller", _list_controllers), ("proxy", _list_routes))

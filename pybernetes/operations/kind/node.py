@@ -32,7 +32,6 @@ from pybernetes.services.nodeagent.core.pods.mirrors import is_mirror_of
 from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
-from pybernetes.tasks import TaskGroup
 
 from . import service_logs
 from .mirror_pods import ADDONS, COMPONENTS, pod_of, status_of
@@ -150,7 +149,7 @@ class KindNode:
             return
         await pod_cache.synced.wait()
         pod_cache.add_handler(self._on_pod)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow_supervisor())
             retry_delay_s: float | None = None  # None waits for a change without a timeout
             while True:

@@ -6,6 +6,7 @@ the lower epoch is fenced: it stops its control plane, and keeps its pods and it
 rejoins.
 """
 
+import asyncio
 import os
 import signal
 from collections.abc import Iterable
@@ -22,7 +23,6 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Forbidden, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
-from pybernetes.tasks import TaskGroup
 
 from . import client as calls
 from . import local
@@ -82,7 +82,7 @@ class Fence:
                 reached.add(server)
 
         removed_servers = set(removed)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for server in {*servers, *removed_servers} - {local.own_server(self._spec)}:
                 tasks.create_task(call(server, is_removed=server in removed_servers))
         return reached

@@ -5,6 +5,7 @@ member. The lease outlasts elections and pauses, and every machine sees the same
 that is missing there may also have just started, so it is reported only if a read on it fails too.
 """
 
+import asyncio
 from typing import Final
 
 from pybernetes.api.core_v1 import Endpoints
@@ -12,7 +13,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import NO_QUORUM, ApiError, NotFound
-from pybernetes.tasks import TaskGroup
 
 from . import core, fencing
 from .core import Machine, Machines
@@ -24,7 +24,7 @@ PROBE_S: Final = 4.0
 async def problems(spec: ClusterSpec, client: ObjectsClient, machines: Machines) -> dict[str, str]:
     """Return a sentence for each machine that is out of service, by name. Raises ApiError."""
     serving = await _serving_addresses(client)
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         probes = {
             machine.name: tasks.create_task(_probe(spec, machine))
             for machine in core.servers(machines)

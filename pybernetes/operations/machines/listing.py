@@ -10,7 +10,6 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from ..table import table
 from . import client as calls
@@ -64,7 +63,7 @@ async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
             return None
 
     others = local.read_servers(local.servers_file(spec))[1:]
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         attempts = [tasks.create_task(ask(calls.all_servers(spec), after_s=0))]
         attempts += [tasks.create_task(ask(server, after_s=RETRY_S)) for server in others]
         for attempt in asyncio.as_completed(attempts):

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from . import client as calls
 from . import core, local
@@ -86,6 +85,6 @@ async def _filter_servers(
     async def run(server: str) -> bool:
         return await test(server)
 
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         results = {server: tasks.create_task(run(server)) for server in servers}
     return {server: name for server, name in servers.items() if results[server].result()}

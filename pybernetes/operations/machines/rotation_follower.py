@@ -16,7 +16,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.pki import rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from ..nodes.joining import NAMESPACE
 
@@ -39,7 +38,7 @@ async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )
     secrets.add_handler(lambda _old, _new: changed.set())
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(secrets.run(), name="rotation-secret")
         while True:
             await changed.wait()

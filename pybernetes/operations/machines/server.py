@@ -24,7 +24,6 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
@@ -140,7 +139,7 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
     role_label = well_known.CONTROL_PLANE_ROLE
     changed = asyncio.Event()
     nodes.add_handler(lambda _old, _new: changed.set())
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(nodes.run())
         while True:
             await changed.wait()

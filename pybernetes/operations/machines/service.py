@@ -30,7 +30,6 @@ from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
-from pybernetes.tasks import TaskGroup
 
 from ..nodes import joining
 from . import client as calls
@@ -132,7 +131,7 @@ class Service(MachinesServicer):
         """
         while True:
             changed = self._changed
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 waits = [
                     tasks.create_task(self._record_node(machine_id, machine.name))
                     for machine_id, machine in self._cached_roster.items()
@@ -148,7 +147,7 @@ class Service(MachinesServicer):
         exists = asyncio.Event()
         nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
         nodes.add_handler(lambda _old, _new: exists.set())
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             watch = tasks.create_task(nodes.run())
             await exists.wait()
             watch.cancel()

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.linux.machine import meminfo, usable_cpus
-from pybernetes.tasks import TaskGroup
 
 from .scenario import JOBS_MAX
 
@@ -25,7 +24,7 @@ RUN_BYTES = 400 << 20
 async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
     """Like `asyncio.TaskGroup`, but raise the first error itself."""
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             yield tasks
     except ExceptionGroup as errors:
         first = errors.exceptions[0]

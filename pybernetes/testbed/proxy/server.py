@@ -24,7 +24,6 @@ from pybernetes.formats.http1 import HttpError
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
 from pybernetes.transport.http.reply import Reply
@@ -158,7 +157,7 @@ class FaultProxy:
             loop = asyncio.get_running_loop()
             port: asyncio.Future[int] = loop.create_future()
             stop = asyncio.Event()
-            # Not in a TaskGroup, which would have to be left by the task that entered it.
+            # Not in a asyncio.TaskGroup, which would have to be left by the task that entered it.
             serving = loop.create_task(self._serve(context, port, stop), name=_NAME)
             stack.push_async_callback(lambda: serving)  # on exit, await it after `stop` is set
             stack.callback(stop.set)
@@ -178,7 +177,7 @@ class FaultProxy:
         self, context: ssl.SSLContext, port: "asyncio.Future[int]", stop: asyncio.Event
     ) -> None:
         """Listen on a free port, which becomes the result of `port`, until `stop` is set."""
-        async with TaskGroup() as self._tasks:
+        async with asyncio.TaskGroup() as self._tasks:
             front = Front(self._handle, self._tasks, SystemClock(), context=context)
             try:
                 port_number = await front.start(f"{HOST}:0")

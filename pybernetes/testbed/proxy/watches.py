@@ -13,7 +13,6 @@ from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
 from pybernetes.machinery.errors import Unavailable
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.reply import Disconnected
 
 from ..core.faults import Faults, Injection
@@ -72,7 +71,7 @@ class WatchRelay:
         self._faults.listeners.append(self._on_faults_changed)
         self._on_faults_changed()
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 reading = tasks.create_task(self._read_upstream(chunks))
                 with suppress(Disconnected):
                     for event in initial:

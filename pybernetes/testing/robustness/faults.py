@@ -9,8 +9,6 @@ import signal
 import time
 from collections.abc import Callable, Coroutine, Sequence
 
-from pybernetes.tasks import TaskGroup
-
 from .members import Member
 from .membership import move, replace
 from .target import FaultTarget
@@ -163,7 +161,7 @@ CLOCK_FAULTS = frozenset(("clock",))
 
 async def inject_faults(target: FaultTarget, until_s: float) -> None:
     """Inject faults in sequence until `until_s`, sometimes overlapping them."""
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         while time.monotonic() < until_s:
             await asyncio.sleep(target.rng.uniform(0.05, 0.8))
             fault = tasks.create_task(FAULTS[target.rng.choice(target.kinds)](target))

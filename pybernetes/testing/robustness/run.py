@@ -15,7 +15,6 @@ import grpc
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from . import faults
 from .check import CheckResult, Guarantees, check_history
@@ -244,7 +243,7 @@ async def _stress(
 @asynccontextmanager
 async def _in_background(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
     """Run coroutines in the background for the duration of the context."""
-    async with TaskGroup() as group:
+    async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(coroutine) for coroutine in work]
         yield
         for task in tasks:

@@ -7,10 +7,10 @@ Policies and bindings come both from the store and from manifest files.
 """
 
 from collections.abc import Iterable
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.primitives.cached import cached_property
 
 from ..core.admission.matching import RequestTarget
 from ..writing.admission_chain import Attributes

@@ -3,7 +3,9 @@
 The modules that parse and call webhooks are imported only once one is configured.
 """
 
+import asyncio
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from time import monotonic
 from typing import TYPE_CHECKING
 
@@ -13,9 +15,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import opaque_patches
-from pybernetes.tasks import TaskGroup
 
 from ..core import request_notes, trees
 from ..core.admission.matching import RequestTarget
@@ -203,7 +203,7 @@ class ValidatingWebhooks(_Webhooks):
             return
         with request_notes.waiting(monotonic):
             # Unlike for mutating webhooks, the audit index counts only those that match.
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 call_tasks = [
                     tasks.create_task(
                         self._call_webhook(invocation, attributes, audit_index=position),

@@ -3,6 +3,7 @@
 Unresponsive nodes and their pods have no metrics, as with Kubernetes' metrics-server.
 """
 
+import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final
@@ -14,7 +15,6 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 
 from ..core import trees
 from ..core.resources import metrics
@@ -97,7 +97,7 @@ class ResourceMetrics:
             except ApiError as error:
                 log.warning("cannot get metrics from a node", node=name, why=str(error))
         queries = []
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for address, node_names in nodes_by_address.items():
                 uids = chain.from_iterable(pod_uids_by_node[name] for name in node_names)
                 queries.append(tasks.create_task(self._query_agent(address, node_names, uids)))

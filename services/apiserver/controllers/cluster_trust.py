@@ -16,7 +16,6 @@ from pybernetes.formats.x509 import end_of, names_of
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.ca_bundles import ca_bundle
 
 from ..core import trees
@@ -65,7 +64,7 @@ class ClusterTrust:
         changed = asyncio.Event()
         unfollow = self._client_cas.follow(changed.set)
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow_config_map(changed), name="cluster-trust")
                 await reconcile_on_wake("trust", changed, self.reconcile)
         finally:

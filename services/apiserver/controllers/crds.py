@@ -8,6 +8,7 @@ It runs inside the API server, so that CRDs are served without a controller mana
 servers may run it concurrently, because they make the same decisions.
 """
 
+import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
 
@@ -18,7 +19,6 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 
 from ..core import trees
 from ..core.custom import crd_finalizer, naming
@@ -79,7 +79,7 @@ class Definitions:
 
     async def run(self) -> None:
         """Reconcile queued CRDs until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for number in range(WORKERS):
                 tasks.create_task(self._work(), name=f"definitions-{number}")
 

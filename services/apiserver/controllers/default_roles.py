@@ -6,13 +6,14 @@ are changed through the `Registry`, as for a client's request.
 Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """
 
+import asyncio
+
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.tasks import TaskGroup
 
 from ..core import meta, trees
 from ..core.auth import default_roles, renamed_roles
@@ -71,7 +72,7 @@ class DefaultRoles:
             ]
             if not missing:
                 return
-            async with TaskGroup() as writing:
+            async with asyncio.TaskGroup() as writing:
                 for first in range(0, len(missing), BATCH_SIZE):
                     batch = [
                         self._stored_form(default_object)

@@ -15,7 +15,6 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
-from pybernetes.tasks import TaskGroup
 
 from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled
@@ -68,7 +67,7 @@ class ConfigController:
     async def run(self) -> None:
         """Reconcile until cancelled."""
         await asyncio.sleep(START_DELAY_S)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for resource_type in (self._level_type, self._schema_type):
                 tasks.create_task(self._wake_on_changes(resource_type), name="flow-control")
             await reconcile_on_wake("flow-control", self._changed, self.reconcile)

@@ -5,6 +5,7 @@ The code for OpenAPI and the z-pages is imported on the first request that needs
 
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import orjson
@@ -14,7 +15,6 @@ from pybernetes.component.metrics import CONTENT_TYPE as METRICS_TYPE
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 
 from ..config import Config
 from ..core.aggregation.descriptions import GroupVersionDiscovery

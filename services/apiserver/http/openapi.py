@@ -10,7 +10,7 @@ Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 import asyncio
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from functools import partial
+from functools import cached_property, partial
 
 import orjson
 
@@ -18,7 +18,6 @@ from pybernetes.component.clock import Clock
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import NotAcceptable
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import openapi, openapi_v2, openapi_wire
 from pybernetes.schema.openapi_operations import root as root_path_of
 

@@ -11,7 +11,6 @@ from functools import partial
 
 from pybernetes.formats.http1 import SWITCHING_PROTOCOLS, HttpError
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.exchange import Exchange, Head
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
@@ -68,7 +67,7 @@ class Proxying:
             async with asyncio.timeout(PROXY_S), self.connect() as pipe:
                 exchange = Exchange(pipe, request.method)
                 await exchange.send_request(path + query, fields)
-                async with TaskGroup() as tasks:
+                async with asyncio.TaskGroup() as tasks:
                     sending = tasks.create_task(_send_body(opening, pipe), name="proxy-body")
                     async with asyncio.timeout(HEAD_S):
                         head = await exchange.head()

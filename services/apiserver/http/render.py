@@ -6,7 +6,7 @@ Objects arrive as JSON bytes, and are parsed only if the format requires it.
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import datetime
-from functools import partial
+from functools import cached_property, partial
 
 import msgspec
 import orjson
@@ -14,7 +14,6 @@ import orjson
 from pybernetes.formats import go_marshal, json_parts, yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.schema import nulls, opaque, scheme, wire
 from pybernetes.schema.scheme import ResourceType
 

@@ -18,7 +18,6 @@ from pybernetes.component.tls import TlsFiles, lenient_ssl_context
 from pybernetes.formats.http1 import HttpError
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import Front, GrpcAccept
 from pybernetes.transport.http.limits import HttpLimits
@@ -114,7 +113,7 @@ class HttpServer:
 
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, let requests in flight finish for `grace_s` seconds, then end them."""
-        async with TaskGroup() as draining:
+        async with asyncio.TaskGroup() as draining:
             for listener in self._listeners.values():
                 draining.create_task(listener.drain(grace_s), name="http-drain")
 

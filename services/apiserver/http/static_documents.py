@@ -3,8 +3,8 @@
 import hashlib
 import zlib
 from collections.abc import Callable
+from functools import cached_property
 
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.trimmed import trimmed
 
 from ..wire.messages import Headers, Request, Response

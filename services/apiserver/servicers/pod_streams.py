@@ -4,6 +4,7 @@ Each turns its request into the query of the equivalent REST request, so that bo
 validation, admission and auditing. It then relays the stream to the pod's node agent.
 """
 
+import asyncio
 import codecs
 from collections.abc import AsyncIterator, Collection, Coroutine
 from contextlib import aclosing, asynccontextmanager
@@ -20,7 +21,6 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.streaming import exec as sessions
 from pybernetes.streaming.idle import Idle
 from pybernetes.streaming.tunnels import Tunnel, tunnel
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Disconnected
 
@@ -228,7 +228,7 @@ async def _relay_both_ways(
 ) -> None:
     """Run both directions until the output ends; raise the first error of either."""
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             sending = tasks.create_task(inputs, name="stream-input")
             await outputs
             sending.cancel()

@@ -29,7 +29,6 @@ from pybernetes.machinery.errors import (
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from . import etcd_txn, paths
 from .etcd_member import ATTEMPT_TIMEOUT_S, Member
@@ -192,7 +191,7 @@ class Etcd:
 
     async def problems(self) -> list[str]:
         """Probe each member; return its error message, or "" if it is healthy."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             probes = [tasks.create_task(member.problem()) for member in self._members]
         return [task.result() for task in probes]
 

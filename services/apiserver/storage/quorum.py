@@ -11,7 +11,6 @@ from contextlib import suppress
 
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout
-from pybernetes.tasks import TaskGroup
 
 from .cache import Caches
 from .etcd import Etcd
@@ -31,7 +30,7 @@ log = get_logger("quorum")
 
 async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
     """Probe the store until cancelled."""
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         while True:
             probe = tasks.create_task(_revision(etcd))
             for _ in range(TICKS * etcd.member_count):

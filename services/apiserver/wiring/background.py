@@ -3,11 +3,11 @@
 Each function is one step of the server's startup.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
 from pybernetes.component.clock import SystemClock
-from pybernetes.tasks import TaskGroup
 
 from ..controllers.aggregation import aggregator
 from ..controllers.aggregation.local_services import LocalServices
@@ -92,7 +92,7 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
         with skip_on_error("default ServiceCIDR"):
             await ensure_default_cidr(served, registry, caches, base.clock, config.service_cidrs)
         await repair.reconcile()
-        async with TaskGroup() as creating:
+        async with asyncio.TaskGroup() as creating:
             creating.create_task(roles.create_missing())
             creating.create_task(bootstrap.run())
         _start_supervised(base, "service-repair", repair.run)

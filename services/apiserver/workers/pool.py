@@ -27,7 +27,6 @@ from pybernetes.component.supervision import CHECK_INTERVAL_S, Supervised
 from pybernetes.linux import activation
 from pybernetes.linux.pids import thread_states
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport import listener
 
 from ..config import Config
@@ -162,7 +161,7 @@ class FirstWorker(CoordinatedWorker):
 
     async def _gather_answers(self, question: bytes) -> bytes:
         """Ask all serving workers, this one included, and concatenate their answers."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             others = [
                 tasks.create_task(sockets.ask(child.control, question))
                 for child in self._serving_children()
@@ -212,7 +211,7 @@ class FirstWorker(CoordinatedWorker):
         """Serve a worker until it exits; return its exit code."""
         if self._stopping.is_set():  # `stop_others` ran while this worker was being spawned
             child.send_signals(signal.SIGTERM)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
             tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
             checking = tasks.create_task(child.kill_if_hung())

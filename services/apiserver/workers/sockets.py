@@ -15,7 +15,6 @@ from contextlib import suppress
 from typing import Any, Final
 
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from ..storage.coordination import Answer
 
@@ -112,7 +111,7 @@ async def listen(control: socket.socket, answer: Answer, on_state: Callable[[str
     """
     loop = asyncio.get_running_loop()
     is_readable = asyncio.Event()
-    async with TaskGroup() as replies:
+    async with asyncio.TaskGroup() as replies:
         loop.add_reader(control.fileno(), is_readable.set)
         try:
             while True:

@@ -23,7 +23,6 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s
-from pybernetes.tasks import TaskGroup
 
 from ..core.actions import Object
 from ..core.garbage import garbage
@@ -102,7 +101,7 @@ class GarbageCollector:
         """Wait for the graph to be complete, then collect garbage and track new resources."""
         if not self._informers:
             await self._update_informers()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._resync_on_crd_change(), name="garbage-collector-kinds")
             tasks.create_task(self._controller.run(workers), name="garbage-collector")
 

@@ -12,7 +12,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ..caches import Caches
 from ..config import Config
@@ -43,7 +42,7 @@ class LoopGroup:
 
     async def run(self, workers: int) -> None:
         """Run all until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for loop in self._loops:
                 tasks.create_task(loop.run(workers))
 

@@ -17,7 +17,6 @@ from google.protobuf.message import Message
 from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import registration_pb2
 from pybernetes.rpc.dra import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from ..boundaries import closed_as_unavailable, format_rpc_error
 from ..core.pods.environment import ConfigError
@@ -141,7 +140,7 @@ class Drivers:
     async def follow_connections(self) -> None:
         """Watch the connection of each registered instance, until cancelled."""
         followed: set[Driver] = set()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             while True:
                 self._has_changed.clear()
                 for driver in set(self._instances) - followed:

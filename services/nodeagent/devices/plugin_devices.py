@@ -18,7 +18,6 @@ from pybernetes.api.core_v1 import Pod, ResourceStatus
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..core.devices import allocation, cdi
@@ -90,7 +89,7 @@ class PluginDevices:
 
         `first` is a connection that has already been accepted from `listener`.
         """
-        async with TaskGroup() as self._tasks:
+        async with asyncio.TaskGroup() as self._tasks:
             await Registration(directory, self._on_registered).serve(listener, first)
 
     def counts(self) -> dict[str, tuple[int, int]]:

@@ -16,7 +16,6 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
 from ..boundaries import closed_as_unavailable, contain_errors, format_rpc_error, run_with_retries
@@ -146,7 +145,7 @@ class Registration(pb_grpc.RegistrationServicer):
         pb_grpc.add_RegistrationServicer_to_server(self, server.server)
         await server.start()
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 accept = partial(asyncio.get_running_loop().sock_accept, listener)
                 while True:
                     if accepted is None:

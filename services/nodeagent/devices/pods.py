@@ -25,7 +25,6 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..boundaries import run_with_retries
@@ -100,7 +99,7 @@ class PodDevices:
 
     async def run(self) -> None:
         """Watch device plugins and device health, and delete stale ResourceSlices."""
-        async with TaskGroup() as self._tasks:
+        async with asyncio.TaskGroup() as self._tasks:
             if self._uses_devices:
                 serving = run_with_retries("device-plugins", self.plugins.run)
                 self._tasks.create_task(serving, name="device-plugins")

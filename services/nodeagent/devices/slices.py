@@ -12,7 +12,6 @@ from pybernetes.api.resource_v1 import ResourceSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.tasks import TaskGroup
 
 from ..config import Config
 from .drivers import Drivers
@@ -43,7 +42,7 @@ class PublishedSlices:
 
     async def run(self) -> None:
         """Delete the slices of drivers that stay away, until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             self._drivers.on_lost = partial(self._restart_timer, tasks)
             try:
                 await self._after_delay(self._delete_leftovers)

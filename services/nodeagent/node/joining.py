@@ -29,7 +29,6 @@ from pybernetes.contracts.signers import PREVIOUS_CERTIFICATE
 from pybernetes.formats import yaml_values
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
@@ -106,7 +105,7 @@ async def renew(
         CLIENT: lambda: connections.renew(channel),
         SERVING: lambda: None,  # servers reload the certificate themselves
     }
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)
             # Each call adds 1 to `errors[purpose.file_name]`.

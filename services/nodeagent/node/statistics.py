@@ -7,6 +7,7 @@ pressure, the eviction manager measures only pods with storage limits.
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +15,6 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
 from pybernetes.linux import machine
 from pybernetes.linux.pids import read_proc_file
-from pybernetes.primitives.cached import cached_property
 from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups

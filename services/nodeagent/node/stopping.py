@@ -1,10 +1,10 @@
 """Stops the pods of a node whose agent has exited, as the init system does before a reboot."""
 
+import asyncio
 from pathlib import Path
 from typing import Final
 
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from ..host import processes
 from ..pods import termination
@@ -29,12 +29,12 @@ async def stop_pods(data_dir: Path, runtime: ContainerRuntime) -> None:
         except OSError as error:  # without the mark, an exit with 0 would count as finished work
             log.warning("cannot record the shutdown; killing the pod", uid=uid, why=str(error))
             grace_s[uid] = 0
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for uid, runs in running.items():
             for run in runs:
                 wait_s = 0 if runtime.ignores_stop_signal(uid, run.name) else grace_s[uid]
                 tasks.create_task(runtime.stop_container(uid, run.name, wait_s))
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for uid in running:
             tasks.create_task(runtime.release_network(uid))
 

@@ -14,7 +14,6 @@ from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
@@ -240,7 +239,7 @@ class PodActions:
         Kubernetes: `killContainersWithSyncResult`.
         """
         stopped = {step.name: asyncio.Event() for step in steps}
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for step in steps:
                 predecessors = [stopped[name] for name in step.after if name in stopped]
                 stopping = self._stop_container(pod, step, ip, predecessors, stopped[step.name])

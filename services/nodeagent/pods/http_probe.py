@@ -162,7 +162,6 @@ async def _close(writer: asyncio.StreamWriter) -> None:
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await writer.wait_closed()
-        # abort only on a timeout: Python 3.11 fails to abort a closed transport
         except TimeoutError:
             writer.transport.abort()
 

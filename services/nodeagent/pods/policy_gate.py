@@ -12,6 +12,7 @@ import os
 import socket
 import struct
 from contextlib import aclosing
+from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
@@ -34,7 +35,6 @@ from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.primitives.cached import cached_property
 
 from ..config import Config
 from ..core.pods.mirrors import is_static

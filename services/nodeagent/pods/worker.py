@@ -33,7 +33,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.tasks import TaskGroup, until_tick_s
+from pybernetes.tasks import until_tick_s
 
 from ..boundaries import contain_errors
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
@@ -211,7 +211,7 @@ class PodWorker:
 
         Kubernetes: `podWorkerLoop`.
         """
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             self._probes.tasks = tasks
             try:
                 while True:

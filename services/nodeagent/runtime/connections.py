@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
 from .localhost import connect_or_close
@@ -44,7 +43,7 @@ async def reachable_address(
         socket.create_server(("127.0.0.1", 0)) as listener,
     ):
         listener.setblocking(False)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             serving = tasks.create_task(_serve_one(listener, pod))
             yield f"127.0.0.1:{listener.getsockname()[1]}"
             serving.cancel()

@@ -8,6 +8,7 @@ The same contract tests run against every implementation:
   spurious, or lost in a crash; it only triggers a resync.
 """
 
+import asyncio
 import socket
 from collections.abc import (
     AsyncGenerator,
@@ -26,7 +27,6 @@ from pybernetes.engine.core.logins import Login
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.logs import LogLine as LogLine
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ..core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ..core.pods.security import Security
@@ -371,6 +371,6 @@ EndPods = Callable[[ContainerRuntime], Awaitable[None]]
 
 async def remove_pods(runtime: ContainerRuntime) -> None:
     """Kill and remove all pods."""
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for uid in sorted(await runtime.pods()):
             tasks.create_task(runtime.remove_sandbox(uid))

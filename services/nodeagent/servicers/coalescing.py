@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from pybernetes.machinery.errors import ApiError
-from pybernetes.tasks import TaskGroup
 
 CHUNK_BYTES = 64 << 10
 """Reading pauses when this much is buffered. A chunk exceeds it by less than one line."""
@@ -39,7 +38,7 @@ async def coalesce(lines: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, 
             has_changed.set()
         return None
 
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         reading = tasks.create_task(read_ahead(), name="log-reader")
         while buffer or not reading.done():
             if not buffer:

@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress
 
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 CHUNK_BYTES = 64 << 10
 LINGER_S = 10.0
@@ -21,7 +20,7 @@ async def relay(
     output_ended = asyncio.Event()
     try:
         yield pb.ForwardOutput(connected=True)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             sending = tasks.create_task(_send(requests, writer, output_ended), name="forward-input")
             try:
                 with suppress(OSError):

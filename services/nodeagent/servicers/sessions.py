@@ -15,7 +15,6 @@ from functools import partial
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from ..boundaries import contain_errors, raise_as
 from ..runtime.protocol import ExecSession, StartError
@@ -65,7 +64,7 @@ class Sessions:
         session_task = self._tasks.create_task(session.run(), name="exec")
         try:
             yield pb.ExecOutput(started=True)
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 forwarding = tasks.create_task(session.forward(requests), name="exec-input")
                 with suppress(GeneratorExit):  # the client has disconnected
                     while (output := await session.read()) is not None:
@@ -149,7 +148,7 @@ class _Session:
 
     async def _relay(self) -> None:
         """Read the output; when the client leaves, end an attach, or give an exec its EOF."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             reading = tasks.create_task(self._read_output(), name="exec-output")
             await self._is_detached.wait()
             if not self._is_exec:

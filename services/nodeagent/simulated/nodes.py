@@ -21,7 +21,6 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.releases import DEFAULT, Release
-from pybernetes.tasks import TaskGroup
 
 from ..core.node.lease import LEASE_NAMESPACE, lease_patch
 from ..core.simulated import nodes
@@ -133,13 +132,13 @@ class Nodes:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._node_cache.synced.wait()
         missing = self._missing_nodes()  # all workers take their next node from this one generator
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(self._create_nodes(missing), name="register")
 
     async def run(self) -> None:
         """Reconcile the nodes until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="node")
 

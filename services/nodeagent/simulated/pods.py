@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
+from sys import intern
 from typing import ClassVar, Final
 
 from msgspec import Struct
@@ -26,8 +27,6 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Resource
-from pybernetes.primitives.memo import intern
-from pybernetes.tasks import TaskGroup
 
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
@@ -182,7 +181,7 @@ class Pods:
 
     async def run(self) -> None:
         """Watch and reconcile pods until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
             tasks.create_task(self._delayed.run(), name="delayed")
             tasks.create_task(work(self._relist_queue, self._relist), name="nodes-reached")

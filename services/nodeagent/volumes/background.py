@@ -3,12 +3,12 @@
 Source: Kubernetes pkg/volume/util/nestedpendingoperations.
 """
 
+import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, Final, TypeVar
 
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.primitives.backoff import doubled_s
-from pybernetes.tasks import TaskGroup
 
 RETRY_INITIAL_S: Final = 0.5
 RETRY_MAX_S: Final = 122.0
@@ -19,7 +19,7 @@ Key = TypeVar("Key", bound=Hashable)
 async def work_on(queue: WorkQueue[Key], work: Callable[[Key], Coroutine[Any, Any, None]]) -> None:
     """Run `work` for each queued volume until cancelled, each in a task of its own."""
     try:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             while True:
                 tasks.create_task(work(await queue.get()))
     finally:

@@ -22,7 +22,6 @@ from pybernetes.engine.host import container_files
 from pybernetes.linux.removal import require_no_mounts
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import finish
 
 from ..config import Config
@@ -76,7 +75,7 @@ class LocalVolumes:
         with suppress(OSError):  # on a full disk; the next mount tries again
             provisioned.mark_used(self._data_dir)
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for _ in range(WORKERS):
                     tasks.create_task(self._work())
         finally:

@@ -7,6 +7,7 @@ sync, and a running pod is synced every minute.
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import cached_property
 
 from pybernetes.api.certificates_v1 import PodCertificateRequest
 from pybernetes.api.core_v1 import Node, Pod, PodCertificateProjection, ServiceAccount
@@ -16,7 +17,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.primitives.cached import cached_property
 
 from ..core.pods.environment import Credentials, SourceId
 from ..core.volumes.pod_certificates import (

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cached_property
 
 from pybernetes.api.certificates_v1 import ClusterTrustBundle
 from pybernetes.api.core_v1 import ClusterTrustBundleProjection, Pod
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.machinery.errors import Unavailable
-from pybernetes.primitives.cached import cached_property
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes.trust_bundles import select_bundles

@@ -20,7 +20,6 @@ from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, is_bridge_filtered
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
-from pybernetes.tasks import TaskGroup
 
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
 from ..core import firewall as own_tables
@@ -55,7 +54,7 @@ class Firewall:
         """Install the rules, and restore them when they are deleted, until cancelled."""
         if has_host_bridge(self._config) or (self._config.rootless_network and os.geteuid() == 0):
             await asyncio.to_thread(_load_bridge_filter)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             if protected_networks(self._config):
                 table = own_tables.isolation_table(self._config.local_bridge)
                 consequence = "other machines with a route can reach pods and Services"

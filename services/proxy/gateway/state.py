@@ -3,9 +3,8 @@
 import random
 import socket
 from collections.abc import Callable
+from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
-
-from pybernetes.primitives.cached import cached_property
 
 from ..core.gateway.endpoints import ForbiddenAddress
 from ..core.gateway.model import ExternalRef

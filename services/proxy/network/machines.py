@@ -20,7 +20,6 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.linux.netlink import Netlink, NextHop
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from ..config import Config
 from ..core import firewall
@@ -122,7 +121,7 @@ class Machines:
 
     async def _wait_for_change(self, timeout_s: float | None) -> None:
         """Wait for a change, for the deletion of the tunnel's table, or for the timeout."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             watcher = tasks.create_task(self._watch_table())
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):

@@ -24,7 +24,6 @@ from pybernetes.client.kinds import T, key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
-from pybernetes.tasks import TaskGroup
 
 from ..config import Config, has_host_bridge
 from ..core.nodes import NOT_SIMULATED
@@ -139,7 +138,7 @@ class Enforcer:
 
     async def run(self, routes_synced: asyncio.Event) -> None:
         """Enforce until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_table(), name="policy-table")
             caches_synced = tasks.create_task(
                 self._wait_synced(routes_synced), name="policy-caches"

@@ -24,7 +24,6 @@ import msgspec
 from pybernetes.linux import activation
 from pybernetes.linux.files import socket_address
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from .bound import Bound, Key
 
@@ -82,7 +81,7 @@ class Predecessor:
             await synced()
             exit_task.cancel()
 
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             exit_task = tasks.create_task(wait_for_exit())
             sync_task = tasks.create_task(wait_for_sync())
         return not sync_task.cancelled()

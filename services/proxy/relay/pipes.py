@@ -10,9 +10,6 @@ PIPE_BYTES = 256 << 10
 
 IDLE_MAX = 32
 
-_F_SETPIPE_SZ = 1031
-"""linux/fcntl.h; the fcntl module names it from Python 3.10 on, its type stubs do not."""
-
 Pipe = tuple[int, int]
 """A pipe's file descriptors: (read end, write end)."""
 
@@ -36,7 +33,7 @@ class Pipes:
             return None
         _, write_end = pipe
         try:
-            fcntl(write_end, _F_SETPIPE_SZ, PIPE_BYTES)
+            fcntl(write_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         except OSError as error:  # over the user's pipe quota: a smaller pipe works, but slower
             log.debug("small pipe", error=str(error))
         return pipe

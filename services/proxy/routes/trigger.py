@@ -14,7 +14,6 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import T
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup
 
 from ..config import serves_ingress
 from ..core.table import Front, Route
@@ -96,7 +95,7 @@ class Trigger:
 
         With `keeps_idle`, an idle HTTP/1 connection is closed only after its next response.
         """
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             if self._controller is not None:
                 tasks.create_task(self._controller.publisher.server.drain(keeps_idle=keeps_idle))
             await rest_of_proxy

@@ -20,7 +20,6 @@ from pybernetes.client.events import PROGRESS_PREFIX, EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.contracts import forgiven
-from pybernetes.tasks import TaskGroup
 
 from ..core import failures
 from ..core.balancer import Balancer
@@ -94,7 +93,7 @@ class FailureEvents:
 
     async def run(self) -> None:
         """Record events until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._record_events())
             while True:
                 await self._has_departures.wait()

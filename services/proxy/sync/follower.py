@@ -28,7 +28,6 @@ from pybernetes.linux.rootless_network import relocate_subnet
 from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
-from pybernetes.tasks import TaskGroup
 
 from ..core import host_address
 from ..core.compiler import Compiler, Key
@@ -153,7 +152,7 @@ class Follower:
         for informer in (self._services, self._slices, self._nodes):
             await informer.synced.wait()
         self._changed.set()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             if self._lags:
                 tasks.create_task(self._route_lagging_entries())
             while True:

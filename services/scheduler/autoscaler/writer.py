@@ -3,6 +3,7 @@
 A refusal is the reason why a pending pod gets no new node.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -24,7 +25,6 @@ from pybernetes.contracts.node_autoscaling import (
 from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
-from pybernetes.tasks import TaskGroup
 
 from ..core.autoscaling.drain import DRAIN_TAINT, with_drain_taint, without_drain_taint
 from ..core.autoscaling.scale_down import ScaleDown
@@ -57,7 +57,7 @@ async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
             except (ApiError, OSError) as error:
                 failures.append(str(error))
 
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         for _ in range(min(WORKERS, len(todo))):
             tasks.create_task(work(), name="write")
     if failures:

@@ -20,7 +20,7 @@ from typing import Protocol
 
 from pybernetes.component.tls import TlsFiles
 from pybernetes.logs import get_logger
-from pybernetes.tasks import TaskGroup, until_tick_s
+from pybernetes.tasks import until_tick_s
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.ca_bundles import CHECK_S
 from pybernetes.transport.listener import Listener as SocketServer
@@ -227,7 +227,7 @@ class Peers:
         return peer in self._writers
 
     async def _run_dialer(self, peer: str) -> None:
-        async with TaskGroup() as connections:
+        async with asyncio.TaskGroup() as connections:
             await self._redial(peer, connections)
 
     async def _redial(self, peer: str, connections: asyncio.TaskGroup) -> None:

@@ -5,7 +5,6 @@ import random
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
-from pybernetes.tasks import TaskGroup
 
 from ..core.command import MemberAdd, MemberPromote, MemberRemove, MembershipChange, MemberUpdate
 from ..core.errors import StoreError, UnhealthyCluster
@@ -99,7 +98,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def _remove_self(self) -> None:
         """Propose this member's removal, and wait until that is applied or a peer reports it."""
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 removed = tasks.create_task(self._store.node.removed.wait())
                 proposal = tasks.create_task(
                     self._change(MemberRemove(self._store.identity.member_id))

@@ -4,13 +4,13 @@ Each gRPC call opens a `Stream` on the `Hub`, passes the client's requests to th
 the responses that it produces.
 """
 
+import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
-from pybernetes.tasks import TaskGroup
 
 from ..core.command import Range
 from ..core.errors import NoLeader, StoreError
@@ -54,7 +54,7 @@ class Watch:
         stream = self._hub.open(getattr(context, "write_now", _no_write_now))
         has_leader = True
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._handle_requests(stream, requests, context))
                 if _REQUIRE_LEADER in (context.invocation_metadata() or ()):
                     tasks.create_task(self._raise_on_leader_loss())

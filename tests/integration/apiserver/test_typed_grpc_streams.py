@@ -37,7 +37,7 @@ def admin(transport_cluster: LocalCluster) -> Iterator[TypedClient]:
     """A client of a cluster in which POD runs and has written its first line."""
     access = plan.grpc_access(transport_cluster.spec)
     files = TlsFiles(*(Path(access[each]) for each in ("ca", "cert", "key")))
-    container = {"name": "c", "image": "python:3.11-slim", "command": ["python3", "-c", PROGRAM]}
+    container = {"name": "c", "image": "python:3.14-slim", "command": ["python3", "-c", PROGRAM]}
     spec = {"containers": [container | {"stdin": True}], "terminationGracePeriodSeconds": 0}
     with secure_channel(access["address"], files) as channel:
         client = TypedClient(channel)

@@ -75,7 +75,7 @@ metadata: {name: {{ $name }}, annotations: {helm.sh/hook: {{ $hook }}}}
 spec:
   restartPolicy: Never
   containers:
-  - {name: main, image: "python:3.11-slim", command: [echo, "{{ $name }} is done"]}
+  - {name: main, image: "python:3.14-slim", command: [echo, "{{ $name }} is done"]}
 {{- end }}
 """
 
@@ -231,7 +231,7 @@ def test_helm_waits_for_pods_and_rolls_back_on_failure(
 ) -> None:
     write_chart(tmp_path, pods=PODS)
     wait_flags = ("--namespace=helm", "--wait", "--timeout=60s")
-    sleeper = {"name": "web", "image": "python:3.11-slim", "command": ["sleep", "1000"]}
+    sleeper = {"name": "web", "image": "python:3.14-slim", "command": ["sleep", "1000"]}
     good = tmp_path / "good.yaml"
     bad = tmp_path / "bad.yaml"
     good.write_text(yaml.safe_dump({"containers": [sleeper]}))
@@ -249,7 +249,7 @@ def test_helm_waits_for_pods_and_rolls_back_on_failure(
     with pytest.raises(AssertionError, match="not ready"):
         helm("upgrade", "web", chart, *flags)
     assert "Rollback to 1" in helm("history", "web", "--namespace=helm")
-    assert "python:3.11-slim" in helm("get", "values", "web", "--namespace=helm")
+    assert "python:3.14-slim" in helm("get", "values", "web", "--namespace=helm")
     helm("uninstall", "web", *wait_flags)
     assert cluster.kubectl("get", "deployments,services", "--namespace=helm", "-o", "name") == ""
     cluster.kubectl("delete", "namespace/helm")  # waits until its pods are deleted too

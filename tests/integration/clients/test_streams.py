@@ -42,7 +42,7 @@ TIMEOUT_S = 20
 def web_cluster(small_cluster: LocalCluster) -> Iterator[LocalCluster]:
     """A cluster with one pod that serves HTTP."""
     kubectl = small_cluster.kubectl
-    image = "--image=python:3.11-slim"
+    image = "--image=python:3.14-slim"
     kubectl("run", "web", image, "--port=8000", "--command", "--", "python3", "-c", SERVE)
     kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
     yield small_cluster

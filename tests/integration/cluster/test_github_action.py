@@ -82,7 +82,7 @@ def test_another_python_is_found_only_in_place_of_python3(tmp_path: Path) -> Non
     too_old = tmp_path / "python3"
     too_old.write_text("#!/bin/sh\nexit 1")
     too_old.chmod(0o755)
-    cached = tmp_path / "Python/3.12.1/arm64/bin/python3"
+    cached = tmp_path / "Python/3.14.1/arm64/bin/python3"
     cached.parent.mkdir(parents=True)
     cached.symlink_to(Path(sys.executable).resolve())
     env = dict.fromkeys(("HOME", "RUNNER_TEMP", "RUNNER_TOOL_CACHE"), str(tmp_path))
@@ -90,7 +90,7 @@ def test_another_python_is_found_only_in_place_of_python3(tmp_path: Path) -> Non
     choose = f"source {ROOT}/kind-action/runner.sh; choose_python"
     found = run_script(f'{choose} python3; echo -n "$python"', env)
     assert found in ("/usr/bin/python3", str(cached))
-    with pytest.raises(AssertionError, match=f"::error::.* 3.11 or newer, and {too_old} is older"):
+    with pytest.raises(AssertionError, match=f"::error::.* 3.14 or newer, and {too_old} is older"):
         run_script(f"{choose} {too_old}", env)
 
 

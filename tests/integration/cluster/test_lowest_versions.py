@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.needs("package-index"), pytest.mark.timeout(TIMEOUT_S)
 
 UV = (sys.executable, "-m", "uv")
 LOWEST = ("--resolution=lowest-direct", "--only-binary=:all:", "--no-binary=pysyncobj")
-PROMISED = ("grpcio==1.71.", "numpy==1.26.", "passlib==1.7.4", "protobuf==5.29.")
+PROMISED = ("grpcio==1.75.", "numpy==2.3.", "passlib==1.7.4", "protobuf==5.29.")
 TEST_TOOLS = ("hypothesis", "pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
 SMOKE_TESTS = (
     "contract/test_rpc_services.py",
@@ -39,7 +39,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     run(*install, *LOWEST, "--requirements", ROOT / "pyproject.toml", "grpcio-tools>=1.71")
     run(*install, "--no-deps", "--editable", ROOT)
     run(*install, *(f"{each}=={metadata.version(each)}" for each in TEST_TOOLS))
-    if sys.version_info < (3, 13):
+    if sys.version_info < (3, 15):
         installed = run(*UV, "pip", "freeze", f"--python={venv}")
         assert [each for each in PROMISED if each not in installed] == []
     return venv / "bin/python"

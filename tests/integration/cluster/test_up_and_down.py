@@ -5,7 +5,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 from base64 import b64decode
 from dataclasses import replace
 from pathlib import Path
@@ -19,8 +18,8 @@ from pybernetes.operations.start.up import bring_up
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
 
-IDLE_MIB_MAX = 180 if sys.version_info < (3, 12) else 195
-"""Anonymous memory on h2. Measured: about 176 MiB on Python 3.11."""
+IDLE_MIB_MAX = 195
+"""Anonymous memory on h2."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:

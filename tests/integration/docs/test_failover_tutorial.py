@@ -25,7 +25,7 @@ TIMEOUT_S = 400
 def registry() -> Iterator[str]:
     """The address of a registry that has a stand-in for the example's base image."""
     with ImageRegistry() as mirror:
-        mirror.add("library/python:3.11-slim", image(python_layer(), Env=list(ENV)))
+        mirror.add("library/python:3.14-slim", image(python_layer(), Env=list(ENV)))
         yield mirror.host
 
 

@@ -8,7 +8,7 @@ from tests.support.local_cluster import LocalCluster, attempt
 
 pytestmark = pytest.mark.needs("root")
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 """The process runtime ignores the image."""
 API = "/api/v1/namespaces/default"
 

@@ -28,7 +28,7 @@ pytestmark = [
 ]
 
 TIMEOUT_S = 20.0
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 """The process runtime ignores the image."""
 ECHO = """
 import http.server, json

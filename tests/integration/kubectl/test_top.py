@@ -5,7 +5,7 @@ import pytest
 from pybernetes.machinery import quantity
 from tests.support.local_cluster import LocalCluster
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 PROGRAMS = {"worker": "while :; do :; done", "sleeper": "sleep 900"}
 
 

@@ -10,13 +10,18 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.requirements import PYTHON_OF_RELEASES, require
 
 UV = (sys.executable, "-m", "uv", "-q")
 
 
 @pytest.fixture(scope="module")
 def install():
-    """A function that installs a release once, and returns the directory of its programs."""
+    """A function that installs a release once, and returns the directory of its programs.
+
+    The releases get the oldest Python that they supported, so an upgrade changes the interpreter.
+    """
+    require("python3.11")
 
     @cache
     def programs(name):
@@ -26,7 +31,7 @@ def install():
         for command in (
             ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
             ("tar", "-xf", "source.tar"),
-            (*UV, "venv", "--python", sys.executable, venv),
+            (*UV, "venv", "--python", PYTHON_OF_RELEASES, venv),
             (*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
         ):
             subprocess.run(command, cwd=directory, check=True)

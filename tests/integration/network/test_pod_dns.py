@@ -14,7 +14,7 @@ pytestmark = [
     pytest.mark.needs("root"),
 ]
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 PEER = """
 import http.server
 http.server.HTTPServer(("", 8080), http.server.SimpleHTTPRequestHandler).serve_forever()

@@ -25,7 +25,6 @@ from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.relay.sockets import HOST
 from pybernetes.services.proxy.sync.failure_events import FailureEvents
 from pybernetes.services.proxy.sync.follower import BY_SERVICE, MIN_SYNC_PERIOD_S
-from pybernetes.tasks import TaskGroup
 from pybernetes.testing.ports import free_port
 from tests.support.objects import FakeObjects
 from tests.support.waiting import eventually
@@ -117,7 +116,7 @@ async def test_a_ready_pod_that_refuses_is_named_in_an_event(tmp_path, is_strict
 async def test_a_pod_that_stops_at_its_deletion_is_reported_although_nothing_has_failed(
     tmp_path, has_clients, still_listens, is_reported
 ) -> None:
-    async with FakeObjects() as fake, dial(fake.target, None) as channel, TaskGroup() as tasks:
+    async with FakeObjects() as fake, dial(fake.target, None) as channel, asyncio.TaskGroup() as tasks:
         shop = Shop(fake, Proxy(fake, tmp_path))
         put_service(fake, 80, 30080)
         shop.put_endpoints("b", terminating="a")

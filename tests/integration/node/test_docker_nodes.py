@@ -35,7 +35,7 @@ from pybernetes.testing.ports import free_network
 
 pytestmark = pytest.mark.docker
 
-IMAGE = "python:3.11-slim"
+IMAGE = "python:3.14-slim"
 NETWORK = free_network()
 OTHER_NETWORK = free_network()
 GREET = f"import socket; socket.create_connection(('{NETWORK}.2.2', 80), 5); print('hi')"

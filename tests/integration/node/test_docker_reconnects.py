@@ -90,7 +90,7 @@ async def test_events_resume_after_reconnecting_to_docker(
             command = ["sh", "-c", "exit 1"]
             await runtime.start_container(
                 uid,
-                ContainerConfig(name="main", attempt=0, image="python:3.11-slim", command=command),
+                ContainerConfig(name="main", attempt=0, image="python:3.14-slim", command=command),
             )
             await notified.wait()
         assert not follower.done()

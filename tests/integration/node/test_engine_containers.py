@@ -234,7 +234,7 @@ async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(
     now = datetime.now(UTC)
     first_seen = {each.id: now - timedelta(days=1) for each in images}
     collected = removable_images(images, (), first_seen, Policy(), now)
-    loaded = "docker.io/library/python:3.11-slim"
+    loaded = "docker.io/library/python:3.14-slim"
     assert {each.names[0] for each in images if each not in collected} == {PAUSE, loaded}
     assert bench.runtime.folder.name == "io.containerd.snapshotter.v1.overlayfs"
 

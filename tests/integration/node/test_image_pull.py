@@ -9,6 +9,7 @@ import stat
 import sys
 import tarfile
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path
 from threading import Event
 
@@ -33,11 +34,6 @@ from tests.support.image_layers import (
 )
 from tests.support.image_registry import SIGNED, ImageRegistry
 from tests.support.waiting import eventually
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 pytestmark = pytest.mark.needs("root")
 

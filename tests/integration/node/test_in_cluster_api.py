@@ -65,7 +65,7 @@ print(claims["sub"], claims["kubernetes.io"]["pod"]["name"])
 
 def run_pod(cluster: LocalCluster, name: str, command: list[str], **spec: Any) -> str:
     """Run a pod to completion and return its logs."""
-    container = {"name": "main", "image": "python:3.11-slim", "command": command}
+    container = {"name": "main", "image": "python:3.14-slim", "command": command}
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -103,7 +103,7 @@ def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
     cluster.kubectl("create", "serviceaccount", name)
     container = {
         "name": "main",
-        "image": "python:3.11-slim",
+        "image": "python:3.14-slim",
         "command": [sys.executable, "-c", program],
         "env": environment,
     }

@@ -46,7 +46,7 @@ except OSError as error:
 
 def run(cluster: LocalCluster, name: str, program: str, mounts: Any = (), **spec: Any) -> list[str]:
     """Run a Python program in a pod to completion and return its log lines."""
-    container = {"name": "main", "image": "python:3.11-slim", "volumeMounts": list(mounts)}
+    container = {"name": "main", "image": "python:3.14-slim", "volumeMounts": list(mounts)}
     container["command"] = ["python3", "-c", program]
     # differs from the Service name, because a pod's own name resolves to the pod
     pod_name = f"{name}-pod"

@@ -55,7 +55,7 @@ def pod(name: str, program: str, volumes: dict[str, Any], **spec: Any) -> dict[s
     mounts = [{"name": each, "mountPath": f"/v/{each}"} for each in volumes]
     container = {
         "name": "main",
-        "image": "python:3.11-slim",
+        "image": "python:3.14-slim",
         "command": ["python3", "-c", program],
         "volumeMounts": mounts,
         "resources": {"limits": {"memory": "64Mi"}, "requests": {"cpu": "100m"}},

@@ -18,7 +18,7 @@ WEB_POD = re.compile(r"guestbook-[a-z0-9]{6,}-[a-z0-9]{5}")
 @pytest.mark.parametrize(
     ("flags", "cause"),
     [
-        (("--runtime=process", "--images=always"), 'cannot pull image "python:3.11-slim"'),
+        (("--runtime=process", "--images=always"), 'cannot pull image "python:3.14-slim"'),
         (("--runtime=process", "--node-cpu=10m"), "cannot be scheduled"),
         (("--runtime=fake",), "starts no programs"),
     ],

@@ -1,7 +1,6 @@
 """A REST client for any of a lab's API servers. It never retries, so each outcome is visible."""
 
 import ssl
-import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import cache
@@ -63,9 +62,7 @@ async def connect(machine: Machine) -> AsyncIterator[Api]:
     pki = machine.spec.pki
     tls = ssl.create_default_context(cafile=pki / "ca.crt")
     tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")
-    # An isolated machine never completes a TLS shutdown, so abort those that are left at the end.
-    aborts = sys.version_info < (3, 12, 7)  # later, aiohttp refuses the option with a warning
-    connector = aiohttp.TCPConnector(ssl=tls, limit=0, enable_cleanup_closed=aborts)
+    connector = aiohttp.TCPConnector(ssl=tls, limit=0)
     async with aiohttp.ClientSession(connector=connector) as http:
         yield Api(http)
 

@@ -19,7 +19,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.rest import Rest, path_of
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from pybernetes.tasks import TaskGroup
 from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
 from tests.support.waiting import STALL_S
@@ -91,7 +90,7 @@ async def _find_saturation(writers: Writers, step_s: float, echo: Echo) -> int:
 async def _overload(
     cluster: LocalCluster, writers: Writers, seconds: float, seen: Observations
 ) -> None:
-    async with connect(cluster.kubeconfig, timeout_s=STALL_S) as client, TaskGroup() as tasks:
+    async with connect(cluster.kubeconfig, timeout_s=STALL_S) as client, asyncio.TaskGroup() as tasks:
         await client.create_raw(ConfigMap.resource, {"metadata": {"name": MARKER}}, "default")
         informers = Informers(client, tasks)
         probes = _Probes(cluster, client, informers, seen)
@@ -129,7 +128,7 @@ class _Probes:
             "write for the watch": self._check_watch,
             "memory measurement": self._measure_memory,
         }
-        async with aclosing(self._rest), TaskGroup() as tasks:
+        async with aclosing(self._rest), asyncio.TaskGroup() as tasks:
             for name, probe in probes.items():
                 tasks.create_task(self._repeat(name, probe, seconds))
 

@@ -17,7 +17,7 @@ TOOL = ROOT / "tools" / "interpreter.py"
 def install(
     directory: Path,
     name: str,
-    version: tuple[int, int] = (3, 11),
+    version: tuple[int, int] = (3, 14),
     *,
     is_optimised: bool = False,
     makes_environments: bool = True,
@@ -55,7 +55,7 @@ def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> 
     first = tmp_path / "a"
     second = tmp_path / "b"
     install(first, "python3")
-    newer = install(first, "python3.13", (3, 13), is_optimised=True)
+    newer = install(first, "python3.15", (3, 15), is_optimised=True, glibc="2.41")
     assert run_tool(first, second).stdout == f"{newer}\n"
     same = install(second, "python3", is_optimised=True)
     assert run_tool(first, second).stdout == f"{same}\n"
@@ -64,21 +64,21 @@ def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> 
 @pytest.mark.core
 def test_old_broken_and_venvless_interpreters_are_skipped(tmp_path: Path) -> None:
     directory = tmp_path / "a"
-    install(directory, "python3", (3, 9), is_optimised=True)
-    install(directory, "python3.12", (3, 12), is_optimised=True, makes_environments=False)
-    (directory / "python3.14").write_text("#!/bin/sh\nexit 127\n")
-    (directory / "python3.14").chmod(0o755)
+    install(directory, "python3", (3, 13), is_optimised=True)
+    install(directory, "python3.14", is_optimised=True, makes_environments=False)
+    (directory / "python3.16").write_text("#!/bin/sh\nexit 127\n")
+    (directory / "python3.16").chmod(0o755)
     result = run_tool(directory)
     assert (result.returncode, result.stdout) == (1, "")
-    assert result.stderr.endswith("run: sudo apt-get install python3.12-venv\n")
-    usable = install(directory, "python3.11")
+    assert result.stderr.endswith("run: sudo apt-get install python3.14-venv\n")
+    usable = install(directory, "python3.15", (3, 15), glibc="2.41")
     assert run_tool(directory).stdout == f"{usable}\n"
 
 
 @pytest.mark.core
 @pytest.mark.parametrize(
     ("version", "cause"),
-    [((3, 10), "No Python 3.11 or newer"), ((3, 15), "orjson needs glibc 2.39")],
+    [((3, 13), "No Python 3.14 or newer"), ((3, 15), "orjson needs glibc 2.39")],
 )
 def test_a_python_without_wheels_is_refused_with_a_command(
     tmp_path: Path, version: tuple[int, int], cause: str

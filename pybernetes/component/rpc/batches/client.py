@@ -22,7 +22,6 @@ import grpc
 
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.metadata import Pairs
 from pybernetes.transport.status import CODES, DEADLINE_EXCEEDED
 
@@ -229,7 +228,7 @@ class _Stream:
         """Send calls and deliver results, until the stream ends."""
         details = "the stream of batches has ended"
         pause_s = REOPEN_S
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             sender = tasks.create_task(self._send_calls())
             try:
                 await self._receive_results()

@@ -17,7 +17,6 @@ import grpc
 
 from pybernetes.rpc.batches import v1_pb2 as pb
 from pybernetes.rpc.batches import v1_pb2_grpc as pb_grpc
-from pybernetes.tasks import TaskGroup
 from pybernetes.transport.methods import Method
 from pybernetes.transport.status import CODES, DEADLINE_EXCEEDED, RpcStatus
 
@@ -99,7 +98,7 @@ class _Exchange:
         # This empty message tells the client that the stream is open. It carries the server's
         # clock, against which the client states its deadlines.
         await self._stream_context.write(pb.Results(now_s=self._now_s()))
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             sender = tasks.create_task(self._send_results())
             receiver = tasks.create_task(self._receive_calls(batches, tasks))
             shutdown = tasks.create_task(self._rpc.health.draining.wait())

@@ -20,10 +20,10 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import NamedTuple
 
 from pybernetes.linux import sparse_files
-from pybernetes.primitives.cached import cached_property
 
 from .actions import failure
 from .files import DELETED_SUFFIX, ResolvedFile

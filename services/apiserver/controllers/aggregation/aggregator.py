@@ -1,6 +1,7 @@
 """Runs the APIService controllers. Code for extension API servers is loaded on demand."""
 
-from pybernetes.tasks import TaskGroup
+
+import asyncio
 
 from .parts import Parts
 
@@ -11,7 +12,7 @@ async def run(parts: Parts) -> None:
     The controllers for extension API servers start only once an APIService points to such a server;
     `parts.local` then sets its event `has_remote`.
     """
-    async with TaskGroup() as tasks:
+    async with asyncio.TaskGroup() as tasks:
         tasks.create_task(parts.local.run(), name="local-apiservices")
         await parts.local.has_remote.wait()
         from .extension_servers import ExtensionServers

@@ -19,7 +19,6 @@ from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.backoff import delay_s
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ...backends.webhooks.calls import JSON_TYPE, SERVICES, SLICES
 from ...backends.webhooks.identity import Identity
@@ -146,7 +145,7 @@ class ExtensionServers:
             if name not in remote_apiservices:
                 del self._outage_counts[name, reason]
         now_s = self._clock.monotonic_s()
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             for name, apiservice in remote_apiservices.items():
                 inputs = self._check_inputs(apiservice)
                 state = self._check_states.get(name)

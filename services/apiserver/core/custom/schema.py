@@ -10,11 +10,11 @@ customresource_handler.go and registry/customresource/{strategy,status_strategy}
 """
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.schema.normalise import normalise as normalise_as_type
 from pybernetes.schema.shapes import Shape
 from pybernetes.schema.types import Problem

@@ -5,11 +5,11 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/custo
 """
 
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Final
 
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.schema.custom import CustomType
 
 from .. import trees

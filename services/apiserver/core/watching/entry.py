@@ -5,13 +5,13 @@ lazily, when a selector needs them.
 """
 
 from collections.abc import Callable, Mapping
+from sys import intern
 from typing import Final, Protocol
 
 import msgspec
 import orjson
 
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.memo import intern
 from pybernetes.primitives.trimmed import trimmed
 from pybernetes.schema import opaque
 

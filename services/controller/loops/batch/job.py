@@ -1,12 +1,12 @@
 """Wires up the Job controller, whose decisions are in `core/batch/job.py`."""
 
+import asyncio
 from collections.abc import Iterable
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.machinery import errors
-from pybernetes.tasks import TaskGroup
 
 from ...caches import controlled, controller_keys, owners_of, selector_key
 from ...config import Config
@@ -51,7 +51,7 @@ class JobController:
     async def run(self, workers: int) -> None:
         """Run both controllers until cancelled."""
         self._start_revision = None
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._controller.run(workers), name="job")
             tasks.create_task(self._orphan_controller.run(workers), name="orphan-pods")
 

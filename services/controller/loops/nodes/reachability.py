@@ -8,7 +8,6 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ...config import Config
 from ..parts import ControllerContext, Loop
@@ -109,6 +108,6 @@ class ProbingLoop:
 
     async def run(self, workers: int) -> None:
         """Run the probe and the controller until cancelled."""
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.reachability.run(), name="reachability")
             tasks.create_task(self.loop.run(workers), name="controller")

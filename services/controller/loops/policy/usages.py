@@ -7,6 +7,7 @@ usage of its objects. An object's usage is cached until the object changes.
 import asyncio
 from collections.abc import Callable, Iterator
 from datetime import datetime
+from functools import cached_property
 from typing import Any
 from weakref import WeakSet
 
@@ -17,7 +18,6 @@ from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
 from pybernetes.client.informer import Informer
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import device_claims, device_quota, quota
 
@@ -92,7 +92,6 @@ class Usages:
                 return None
             informer = self._context.caches.of_resource(discovered.resource)
         try:
-            # Python 3.11's wait_for can lose a cancellation.
             async with asyncio.timeout(SYNC_TIMEOUT_S):
                 await informer.synced.wait()
         except TimeoutError:

@@ -15,7 +15,6 @@ from pybernetes.client.raw import ApiResource
 from pybernetes.component.rpc.progress import Blocked
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.tasks import TaskGroup
 
 from ...caches import metadata_type
 from ...core.storage import migration
@@ -46,7 +45,7 @@ class Migrator:
         self._rewrites: dict[GroupResource, _RewriteTask] = {}
         self._awaiting_discovery: set[GroupResource] = set()
         """The resources to enqueue when API discovery next changes."""
-        self._task_group: TaskGroup | None = None
+        self._task_group: asyncio.TaskGroup | None = None
         """The parent of the Rewriters' tasks; set by `run`."""
         self._controller = context.controller(
             self.name,
@@ -71,7 +70,7 @@ class Migrator:
     async def run(self, workers: int) -> None:
         """Run until cancelled."""
         try:
-            async with TaskGroup() as task_group:
+            async with asyncio.TaskGroup() as task_group:
                 self._task_group = task_group
                 await self._controller.run(workers)
         finally:

@@ -17,7 +17,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.backoff import delay_s
-from pybernetes.tasks import TaskGroup
 
 from ...caches import Metadata, metadata_type
 from ...core.storage.migration import VERBS, RewriteProgress
@@ -109,7 +108,7 @@ class Rewriter:
     async def _rewrite(self, objects: list[Metadata]) -> None:
         failure = None
         try:
-            async with TaskGroup() as tasks:
+            async with asyncio.TaskGroup() as tasks:
                 for obj in objects:
                     tasks.create_task(_patch(self._context.client, obj))
         except* errors.ApiError as failures:

@@ -18,7 +18,6 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.linux.pids import wait_until_gone
 from pybernetes.rpc.cri import v1_pb2 as pb
-from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
@@ -97,7 +96,7 @@ class CriRuntime(ContainerRuntime):
     async def run_events(self) -> None:
         """Watch for container changes and rotate logs until cancelled."""
         changes = Changes(self._node_config, self._client, self._on_change, self._set_fault)
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             tasks.create_task(changes.follow(), name="cri-changes")
             tasks.create_task(self._logs.rotate(), name="cri-logs")
 

@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Any
 
 from pybernetes.linux.pids import wait_until_gone
-from pybernetes.tasks import TaskGroup
 
 from ..container_process import send_signal
 
@@ -64,7 +63,7 @@ class DockerExec:
         self._resized.set()
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        async with TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             resizing = tasks.create_task(self._forward_resizes(), name="exec-resize")
             try:
                 while (message := await self._stream.read_out()) is not None:

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING
@@ -33,7 +33,6 @@ from pybernetes.engine.images.store import DamagedImage, StoredImage, UnpackingS
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
 from pybernetes.machinery import diagnosed_messages
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 

@@ -16,13 +16,13 @@ The entry point is `Router.route`.
 
 import re
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Final
 from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes
 from weakref import WeakValueDictionary
 
 from pybernetes.formats import regexps
 from pybernetes.formats.http1 import HttpError
-from pybernetes.primitives.cached import cached_property
 
 from . import paths
 from .hosts import HostTable, parse_authority

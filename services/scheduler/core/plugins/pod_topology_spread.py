@@ -19,7 +19,7 @@ Source: kube-scheduler plugin of the same name.
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from heapq import nsmallest
 from typing import TYPE_CHECKING, Protocol
 
@@ -27,7 +27,6 @@ from pybernetes.api.core_v1 import Pod, TopologySpreadConstraint
 from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
 from pybernetes.machinery.well_known import HOSTNAME, ZONE
-from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 
 from ..cluster import Cluster

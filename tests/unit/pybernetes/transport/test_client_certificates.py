@@ -23,7 +23,7 @@ NOW = datetime.now(UTC)
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 SIGNS_CERTIFICATES = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
-"""keyCertSign: from Python 3.13 on, the default context refuses a CA without it."""
+"""keyCertSign: the default context refuses a CA without it."""
 
 
 class CertificateAuthority:

@@ -4,10 +4,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/gene
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
 from typing import Final, Generic, TypeVar
 
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.primitives.cached import cached_property
 
 from ... import trees
 from ..invocations import STATIC, HookIndex

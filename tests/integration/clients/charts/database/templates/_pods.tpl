@@ -1,5 +1,5 @@
 {{- define "database.container" -}}
-image: python:3.11-slim
+image: python:3.14-slim
 env:
 - {name: DATABASE, value: "http://{{ .Release.Name }}-0.{{ .Release.Name }}:8080/"}
 - {name: PASSWORD, valueFrom: {secretKeyRef: {name: {{ .Release.Name }}, key: password}}}

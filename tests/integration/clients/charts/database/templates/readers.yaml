@@ -14,7 +14,7 @@ spec:
         volumeMounts: [{name: programs, mountPath: /programs}]
       containers:
       - name: reader
-        image: python:3.11-slim
+        image: python:3.14-slim
         command: [sleep, "86400"]
         resources: {requests: {cpu: 10m}}
       volumes:
