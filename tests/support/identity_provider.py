@@ -46,7 +46,7 @@ class IdentityProvider:
         """Return a token with these claims that is valid for a minute."""
         now_s = int(SystemClock().now().timestamp())
         payload = {"iss": self.issuer or self.url, "aud": "kubernetes", "exp": now_s + 60, **claims}
-        return jwt.encode(payload, self._key, algorithm="RS256", headers={"kid": self._name})
+        return jwt.encode(payload, jwt.Key.load(self._key, "RS256"), headers={"kid": self._name})
 
     def handle_get(self, path: str) -> Json | None:
         """Return the response to a GET, or None for 404."""

@@ -60,7 +60,7 @@ class _IssuerKeys:
         self._last_fetch_attempt_s = float("-inf")
         self._lock = asyncio.Lock()
 
-    async def candidates(self, key_id: str) -> AsyncGenerator[Any, None]:
+    async def candidates(self, key_id: str) -> AsyncGenerator[Any]:
         """Yield the keys that may have signed a token: cached ones, then refetched ones.
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
@@ -215,8 +215,8 @@ class OpenIdTokens:
             async with aclosing(keys.candidates(str(header.get("kid") or ""))) as candidates:
                 async for key in candidates:
                     try:
-                        payload = jwt.PyJWS().decode(token, key.key, algorithms=[algorithm])
-                    except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as mismatch:
+                        payload = jwt.PyJWS().decode(token, jwt.Key.load(key.key, algorithm))
+                    except (jwt.InvalidSignatureError, jwt.InvalidKeyError) as mismatch:
                         error = mismatch
                         continue
                     claims: Json = orjson.loads(payload)

@@ -54,7 +54,7 @@ class Signer:
         self._file_state: object = None
         self._keys: _Keys | None = None
 
-    def keys(self) -> "_Keys":
+    def keys(self) -> _Keys:
         """Return the keys that are in the file now; the previous ones while it is unusable."""
         # The file's state changes whenever it is rewritten or replaced.
         state = self._file and state_of(self._file)
@@ -88,9 +88,8 @@ class Signer:
         import jwt
 
         keys = self.keys()
-        key = keys.private
-        headers = {"kid": keys.key_id}
-        return jwt.encode(claims, key, algorithm=_algorithm(key.public_key()), headers=headers)
+        key = jwt.Key.load(keys.private, _algorithm(keys.private.public_key()))
+        return jwt.encode(claims, key, headers={"kid": keys.key_id})
 
     def verify(self, token: str) -> Json:
         """Verify a token's signature and return its claims. Raises ValueError; ignores times."""
@@ -103,7 +102,7 @@ class Signer:
             key = keys.public.get(jwt.get_unverified_header(token).get("kid", keys.key_id))
             if key is None:
                 raise ValueError("Signature verification failed: no such key")
-            claims: Json = jwt.decode(token, key, algorithms=[_algorithm(key)], options=options)
+            claims: Json = jwt.decode(token, jwt.Key.load(key, _algorithm(key)), options=options)
         except jwt.PyJWTError as error:
             raise ValueError(str(error)) from error
         return claims
@@ -131,7 +130,7 @@ class _Keys:
     public: "dict[str, PublicKey]"
 
     @classmethod
-    def read(cls, file: Path | None) -> "_Keys":
+    def read(cls, file: Path | None) -> _Keys:
         from cryptography.hazmat.primitives import serialization
         from cryptography.hazmat.primitives.asymmetric import ec
 

@@ -307,7 +307,8 @@ def claims_of(peer, number):
 
 
 def signed(claims):
-    return jwt.PyJWS().encode(json.dumps(claims).encode(), KEY, "RS256", {"kid": "1"})
+    key = jwt.Key.load(KEY, "RS256")
+    return jwt.PyJWS().encode(json.dumps(claims).encode(), key, headers={"kid": "1"})
 
 
 def test_oidc_claims(servers, peer):
