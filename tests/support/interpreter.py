@@ -42,7 +42,8 @@ def machine() -> str:
 def main() -> None:
     """Print the properties that matter for creating a virtual environment."""
     info = {
-        "executable": sys.executable,
+        # A virtualenv links to this path, and other users may be unable to follow a link in a home.
+        "executable": os.path.realpath(sys.executable),
         "version": sys.version_info[:2],
         "is_optimised": is_optimised(),
         "makes_environments": all(map(find_spec, ("venv", "ensurepip"))),
