@@ -19,6 +19,7 @@ import zipfile
 from functools import cache, partial
 from http.client import HTTPException
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from pybernetes.formats.platforms import go_architecture
@@ -121,13 +122,21 @@ def from_release(name: str) -> bytes:
     arch = go_architecture(platform.machine())
     pattern, suffix = RELEASES[name]
     url = pattern.format(version=VERSIONS[name], os=system, arch=arch)
-    with urlopen(url + suffix, timeout=SILENCE_S) as response:
-        checksum = response.read(64).decode(errors="replace")
-    with urlopen(url, timeout=SILENCE_S) as response:
-        content = verify_checksum(response.read(), checksum)
+    checksum = read_url(url + suffix)[:64].decode(errors="replace")
+    content = verify_checksum(read_url(url), checksum)
     if url.endswith(".tar.gz"):
         return read_from_tar(content, f"{system}-{arch}/{name}")
     return content
+
+
+def read_url(url: str) -> bytes:
+    """Return the content of a URL. Raises OSError or HTTPException."""
+    try:
+        with urlopen(url, timeout=SILENCE_S) as response:
+            return bytes(response.read())
+    except HTTPError as error:
+        error.close()  # it holds the response
+        raise
 
 
 def from_conda_forge(name: str, scratch: Path) -> bytes:
