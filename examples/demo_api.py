@@ -43,7 +43,7 @@ class Api:
             pem.flush()
             self.tls.load_cert_chain(pem.name)
 
-    async def __aenter__(self) -> "Api":
+    async def __aenter__(self) -> Api:
         connector = aiohttp.TCPConnector(ssl=self.tls)
         self.http = aiohttp.ClientSession(self.server, connector=connector)
         return self

@@ -5,7 +5,6 @@ import time
 from collections.abc import Awaitable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from demo_api import NAMESPACE, DemoError
 
@@ -19,8 +18,6 @@ from pybernetes.diagnosis import lookup, report
 from pybernetes.diagnosis.core import findings
 from pybernetes.diagnosis.core.findings import Finding, Ref
 from pybernetes.machinery.errors import ApiError
-
-T = TypeVar("T")
 
 OBJECTS = ((StatefulSet, "guestbook-db"), (Deployment, "guestbook"), (Service, "guestbook"))
 HOPELESS = ("ImagePullBackOff", "ErrImageNeverPull", "CreateContainerError", "VolumeNodeNotFound")
@@ -42,7 +39,7 @@ class Diagnosis:
         self._kubeconfig = kubeconfig
         self._spec = spec
 
-    async def watch(self, step: Awaitable[T]) -> T:
+    async def watch[T](self, step: Awaitable[T]) -> T:
         """Return the result of a step that causes no error on purpose. Raises Stuck in a group."""
         async with asyncio.TaskGroup() as tasks:
             watcher = tasks.create_task(self._raise_when_stuck())

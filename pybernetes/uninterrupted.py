@@ -9,24 +9,21 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
-
-T = TypeVar("T")
-P = ParamSpec("P")
+from typing import Any
 
 
-async def finish(work: Coroutine[Any, Any, T]) -> T:
+async def finish[T](work: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine, deferring cancellation; it must have its own timeout."""
     return await _wait_despite_cancellation(asyncio.get_running_loop().create_task(work))
 
 
-async def in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_thread[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a briefly blocking function in the shared thread pool, deferring cancellation."""
     call = partial(function, *args, **kwargs)
     return await _wait_despite_cancellation(asyncio.get_running_loop().run_in_executor(None, call))
 
 
-async def in_new_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_new_thread[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Like `in_thread`, for work that must go on while a stalled disk holds the pool's threads."""
     call = partial(function, *args, **kwargs)
     thread = ThreadPoolExecutor(max_workers=1)
@@ -39,7 +36,7 @@ async def in_new_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwa
     return await _wait_despite_cancellation(future)
 
 
-def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def in_own_thread[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a function in a dedicated thread, and wait for it.
 
     For changes that a thread cannot undo, such as entering a namespace or unsharing its cwd.
@@ -48,7 +45,7 @@ def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
         return thread.submit(function, *args, **kwargs).result()
 
 
-async def _wait_despite_cancellation(future: asyncio.Future[T]) -> T:
+async def _wait_despite_cancellation[T](future: asyncio.Future[T]) -> T:
     """Wait for a future. If the caller is cancelled meanwhile, raise that once it is done."""
     cancelled: asyncio.CancelledError | None = None
     while not future.done():

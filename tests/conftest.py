@@ -75,7 +75,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(wrapper=True, specname="pytest_runtest_teardown")
-def pytest_fail_after_crashes(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_fail_after_crashes(item: pytest.Item) -> Generator[None]:
     """Fail a test if a service crashed between the previous test and the end of its fixtures."""
     try:
         yield

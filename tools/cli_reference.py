@@ -58,7 +58,7 @@ class _Section(NamedTuple):
 class _PytestOptions(argparse.ArgumentParser):
     """Collects the options that a plugin declares to pytest."""
 
-    def getgroup(self, name: str, description: str) -> "_PytestOptions":
+    def getgroup(self, name: str, description: str) -> _PytestOptions:
         self.description = f"{description}."
         return self
 

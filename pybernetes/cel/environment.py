@@ -39,7 +39,7 @@ class Environment:
     def __init__(self, variables: Mapping[str, CelType], libraries: Iterable[Library] = ()) -> None:
         self.scope = Scope(_functions(tuple(libraries)), variables)
 
-    def compile(self, expression: str, expected_type: CelType | None = None) -> "Program":
+    def compile(self, expression: str, expected_type: CelType | None = None) -> Program:
         """Compile an expression. Raises CompileError with cel-go's wording.
 
         `expected_type` is the required result type, if any.

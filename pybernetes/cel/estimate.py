@@ -106,7 +106,7 @@ class NodeEstimate:
         return _SIZE_ONE if _is_scalar(self.type) else None
 
     @property
-    def item(self) -> "NodeEstimate | None":
+    def item(self) -> NodeEstimate | None:
         """Return the estimate for each item of a list."""
         if not self.type.parameters:
             return None

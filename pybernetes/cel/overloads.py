@@ -43,15 +43,15 @@ class Size(NamedTuple):
     least: int
     most: int
 
-    def plus(self, other: "Size") -> "Size":
+    def plus(self, other: Size) -> Size:
         """Add both bounds."""
         return Size(bounded(self.least + other.least), bounded(self.most + other.most))
 
-    def product(self, other: "Size") -> "Size":
+    def product(self, other: Size) -> Size:
         """Multiply both bounds."""
         return Size(bounded(self.least * other.least), bounded(self.most * other.most))
 
-    def union(self, other: "Size") -> "Size":
+    def union(self, other: Size) -> Size:
         """Return the smallest range that contains both."""
         return Size(min(self.least, other.least), max(self.most, other.most))
 
@@ -90,7 +90,7 @@ class Argument(Protocol):
         """The argument's size in characters, bytes, items or entries."""
 
     @property
-    def item(self) -> "Argument | None":
+    def item(self) -> Argument | None:
         """The same information about the items of a list; None for other arguments."""
 
     @property

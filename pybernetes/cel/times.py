@@ -101,7 +101,7 @@ def _zone(name: str) -> tzinfo:
             return timezone(sign * timedelta(hours=hours, minutes=minutes))
     try:
         return UTC if name in ("", "UTC") else ZoneInfo(name)
-    except (ValueError, LookupError, OSError):
+    except ValueError, LookupError, OSError:
         raise EvaluationError(f"unknown time zone {name}") from None
 
 

@@ -13,7 +13,7 @@ class Field(NamedTuple):
     """A field of an object type: its key in the JSON tree and its type."""
 
     key: str
-    type: "CelType"
+    type: CelType
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -23,13 +23,13 @@ class CelType:
     kind: str
     """The category, such as `int`, `list`, `object` or `opaque`."""
     name: str
-    parameters: "tuple[CelType, ...]" = ()
+    parameters: tuple[CelType, ...] = ()
     """The component types: the item of a list or an optional, or the key and value of a map."""
     size_max: int | None = None
     """The schema's maximum size in characters, bytes, items or entries."""
     fields: Callable[[str], Field | None] | None = None
     """Finds a field of an object type by its name in CEL, where `a-b` is `a__dash__b`."""
-    keys: "tuple[str, ...] | None" = None
+    keys: tuple[str, ...] | None = None
     """The key fields of a list with `x-kubernetes-list-type: map`; () for `set`, otherwise None."""
 
     def __eq__(self, other: object) -> bool:
@@ -49,7 +49,7 @@ class CelType:
             return self.name
         return f"{self.name}({', '.join(map(str, self.parameters))})"
 
-    def sized(self, size_max: int) -> "CelType":
+    def sized(self, size_max: int) -> CelType:
         """Return this type with a maximum size."""
         return CelType(self.kind, self.name, self.parameters, size_max, self.fields, self.keys)
 

@@ -62,7 +62,7 @@ class Object(dict[str, Any]):
 
     cel_type: CelType
 
-    def like(self, fields: dict[str, Any]) -> "Object":
+    def like(self, fields: dict[str, Any]) -> Object:
         """Return an object of the same type with other fields."""
         result = Object(fields)
         result.cel_type = self.cel_type

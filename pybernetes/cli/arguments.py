@@ -9,15 +9,13 @@ import shlex
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.cluster import data_dirs, hints, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.transports import requested_pair
 
 from .parser import Parser
-
-T = TypeVar("T")
 
 UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
@@ -254,7 +252,7 @@ def require_multi_machine(spec: ClusterSpec) -> ClusterSpec:
     return spec
 
 
-def run_async(work: Awaitable[T]) -> T:
+def run_async[T](work: Awaitable[T]) -> T:
     """Run API calls in an event loop. Raises ClusterError for API and kubeconfig errors."""
     import asyncio
 

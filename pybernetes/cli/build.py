@@ -172,7 +172,7 @@ def _output_reporter(*, is_quiet: bool) -> Iterator[Callable[[str], None]]:
     lines: deque[str] = deque(maxlen=QUIET_LINES_MAX)
     try:
         yield lines.append
-    except (BuildError, ClusterError, OSError):
+    except BuildError, ClusterError, OSError:
         for line in lines:
             _print_to_stderr(line)
         raise

@@ -277,7 +277,7 @@ class Display:
     def _write(self, text: str) -> None:
         print(text, end="", file=self._stream, flush=True)
 
-    def __enter__(self) -> "Display":
+    def __enter__(self) -> Display:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -232,7 +232,7 @@ def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
     container.start()
     try:
         yield
-    except (Failed, ClusterError, OSError):
+    except Failed, ClusterError, OSError:
         container.save_logs()
         if was_down:
             container.stop()

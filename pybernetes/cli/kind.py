@@ -203,5 +203,5 @@ def _add_global_flags(parser: argparse.ArgumentParser, *, is_listed: bool = Fals
         ("-v", "--verbosity"): {"type": int, "metavar": "N", "help": "ignored with a warning"},
     }
     for names, settings in flags.items():
-        hidden = {} if is_listed else {"help": argparse.SUPPRESS}
+        hidden: dict[str, Any] = {} if is_listed else {"help": argparse.SUPPRESS}
         parser.add_argument(*names, default=argparse.SUPPRESS, **settings | hidden)

@@ -4,7 +4,7 @@ import argparse
 import sys
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from pybernetes.cluster import ports
 from pybernetes.cluster.spec import ClusterSpec
@@ -17,7 +17,6 @@ from .arguments import Commands, require_multi_machine, run_async, running_contr
 if TYPE_CHECKING:
     from pybernetes.client.objects import ObjectsClient
 
-T = TypeVar("T")
 
 TTL_MAX_S = 365 * 86_400
 
@@ -47,7 +46,7 @@ def _parse_ttl(text: str) -> timedelta:
     return timedelta(seconds=seconds)
 
 
-def _run_as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]) -> T:
+def _run_as_admin[T](spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]) -> T:
     from pybernetes.client.connect import connect
 
     async def connected() -> T:

@@ -9,7 +9,7 @@ Source: kubelet, cmd/kubelet/app/auth.go, and the defaults of its configuration.
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from hashlib import sha256
-from typing import Final, Generic, TypeVar
+from typing import Final
 from weakref import WeakValueDictionary
 
 from pybernetes.api.authentication_v1 import TokenReview, UserInfo
@@ -36,8 +36,6 @@ AUTHENTICATED: Final = "system:authenticated"
 ADMINISTRATORS: Final = "system:masters"
 """This group is always authorized, as it is by the API server."""
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 log = get_logger("callers")
 
@@ -81,7 +79,7 @@ def _no_token(request: Request) -> str:
     return ""
 
 
-class _ReviewCache(Generic[K, V]):
+class _ReviewCache[K: Hashable, V]:
     """A TTL cache of review results; concurrent lookups of one key share a request."""
 
     def __init__(self, clock: Clock, ttl_s: Callable[[V], float]) -> None:

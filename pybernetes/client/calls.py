@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from time import monotonic, perf_counter
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import grpc
 import orjson
@@ -93,9 +93,6 @@ class _WriteRequest(Protocol):
 
 
 Metadata = tuple[tuple[str, str], ...]
-RequestT = TypeVar("RequestT")
-WriteT = TypeVar("WriteT", bound=_WriteRequest)
-ReplyT = TypeVar("ReplyT")
 
 _ERROR_BY_CODE: dict[grpc.StatusCode, type[errors.ApiError]] = {
     grpc.StatusCode.UNAVAILABLE: errors.Unavailable,
@@ -139,7 +136,7 @@ def _was_rejected_unprocessed(error: errors.ApiError) -> bool:
     return is_throttled or _should_fail_over(error)
 
 
-def _payload_kind(metadata_only: bool) -> "pb.Payload.ValueType":
+def _payload_kind(metadata_only: bool) -> pb.Payload.ValueType:
     return pb.PAYLOAD_METADATA if metadata_only else pb.PAYLOAD_JSON
 
 
@@ -198,7 +195,7 @@ class Calls:
         self.fence = Fence()
         self.gate = Gate()
 
-    def acting_as(self, user: str) -> "Calls":
+    def acting_as(self, user: str) -> Calls:
         """Return a copy that impersonates `user`."""
         other = copy.copy(self)
         other._impersonation = ((IMPERSONATE_KEY, user),)
@@ -230,7 +227,7 @@ class Calls:
         limit: int,
         *,
         metadata_only: bool = False,
-    ) -> AsyncGenerator[RawList, None]:
+    ) -> AsyncGenerator[RawList]:
         """Yield the selected objects in pages of at most `limit`, at one resourceVersion."""
         continue_token = ""
         while True:
@@ -254,7 +251,7 @@ class Calls:
         bookmarks: bool,
         metadata_only: bool = False,
         on_open: Callable[[], None] | None = None,
-    ) -> AsyncGenerator[RawEvent, None]:
+    ) -> AsyncGenerator[RawEvent]:
         """Yield changes after `resource_version` until the server ends the stream.
 
         `on_open` is called when the response begins. If the watch is refused, its error follows.
@@ -338,7 +335,7 @@ class Calls:
         reply = await self._read(self._stub.Discover, request)
         return reply.resources
 
-    async def _write(
+    async def _write[WriteT: _WriteRequest, ReplyT](
         self, method: grpc.aio.UnaryUnaryMultiCallable[WriteT, ReplyT], request: WriteT
     ) -> ReplyT:
         """Make a write call within the Fence, retrying only if the server did not act on it."""
@@ -354,7 +351,7 @@ class Calls:
 
         return await self._retry(attempt, self._timeout_s, _was_rejected_unprocessed)
 
-    async def _read(
+    async def _read[RequestT, ReplyT](
         self, method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT], request: RequestT
     ) -> ReplyT:
         """Make a read call, retrying while the server is unavailable."""
@@ -362,7 +359,7 @@ class Calls:
             partial(self._call_until_processed, method, request), self._timeout_s, _is_unavailable
         )
 
-    async def _call_until_processed(
+    async def _call_until_processed[RequestT, ReplyT](
         self,
         method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
         request: RequestT,
@@ -380,7 +377,7 @@ class Calls:
             fail_over(self._channel)
         return api_failure
 
-    async def _retry(
+    async def _retry[ReplyT](
         self,
         attempt: Callable[[float], Awaitable[ReplyT]],
         timeout_s: float,
@@ -403,7 +400,7 @@ class Calls:
             await asyncio.sleep(wait_s)
             timeout_s = max(0.0, deadline - loop.time())
 
-    async def _call_once(
+    async def _call_once[RequestT, ReplyT](
         self,
         method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
         request: RequestT,

@@ -238,7 +238,7 @@ class EventRecorder:
         for attempt in range(ATTEMPTS_MAX):
             try:
                 await self._patch_or_create(event_key, occurrences)
-            except (errors.Unavailable, errors.Timeout, errors.TooManyRequests):
+            except errors.Unavailable, errors.Timeout, errors.TooManyRequests:
                 await asyncio.sleep(
                     delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
                 )

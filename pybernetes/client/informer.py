@@ -14,14 +14,14 @@ import builtins
 import random
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing
-from typing import Any, Generic
+from typing import Any
 
 from pybernetes.component.stale_watches import WatchState
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, releases
 from pybernetes.primitives.backoff import delay_s
 
-from .kinds import Key, Kind, T, key_of
+from .kinds import Key, Kind, key_of
 from .objects import Listed, ObjectsClient
 from .reflector import Change, Cursor, List, Reflector
 from .sharing import CacheDecoder
@@ -30,7 +30,7 @@ BACKOFF_INITIAL_S = 0.1
 BACKOFF_MAX_S = 2.0
 """The longest backoff after failed requests: a restarted server is found within 2 s."""
 
-Handler = Callable[[T | None, T | None], None]
+type Handler[T: Kind] = Callable[[T | None, T | None], None]
 
 log = get_logger("informer")
 
@@ -65,7 +65,7 @@ async def list_and_watch(
         )
 
 
-class Informer(Generic[T]):
+class Informer[T: Kind]:
     """A cache of one collection, kept current by list and watch.
 
     Get one from `Informers.of`. Its objects are frozen, shared and may be stale.
@@ -266,7 +266,7 @@ class Informers:
         self._by_collection: dict[tuple[type[Kind], str, str, str], Informer[Any]] = {}
         """The informers by kind, namespace, label selector and field selector."""
 
-    def of(
+    def of[T: Kind](
         self,
         kind: type[T],
         *,

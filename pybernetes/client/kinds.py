@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import ClassVar, Protocol, TypeVar
+from typing import ClassVar, Protocol
 
 from pybernetes.machinery.resource import Resource
 
@@ -53,9 +53,6 @@ class Kind(Protocol):
     def metadata(self) -> Meta:
         """The object's ObjectMeta."""
         ...
-
-
-T = TypeVar("T", bound=Kind)
 
 
 def is_metadata_only(kind: type[Kind]) -> bool:

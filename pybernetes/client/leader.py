@@ -170,7 +170,7 @@ class Elected:
         """Try once to acquire or renew the Lease. Kubernetes: `tryAcquireOrRenew`."""
         try:
             return await self._acquire_or_renew()
-        except (errors.Conflict, errors.AlreadyExists):
+        except errors.Conflict, errors.AlreadyExists:
             return _Outcome.UNKNOWN  # lost a race with another candidate
         except errors.ApiError as error:
             log.warning("cannot update the lease", lease=self._lease_name, message=error.message)

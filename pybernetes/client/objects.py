@@ -13,7 +13,7 @@ happened.
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import Any, Generic
+from typing import Any
 
 import msgspec
 import orjson
@@ -23,7 +23,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import LIST_PAGE, ref
-from .kinds import Kind, T, is_metadata_only
+from .kinds import Kind, is_metadata_only
 from .raw import TIMEOUT_S as TIMEOUT_S
 from .raw import JsonEvent as JsonEvent
 from .raw import JsonPatch as JsonPatch
@@ -35,7 +35,7 @@ DECODED_AT_ONCE = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Listed(Generic[T]):
+class Listed[T: Kind]:
     """The result of a list: a consistent snapshot, and the resourceVersion to watch from."""
 
     items: list[T]
@@ -43,7 +43,7 @@ class Listed(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Event(Generic[T]):
+class Event[T: Kind]:
     """A watch event: `ADDED`, `MODIFIED`, `DELETED` or `BOOKMARK`.
 
     In a bookmark, only the object's resourceVersion is meaningful.
@@ -60,7 +60,7 @@ class ObjectsClient(RawObjects):
     (`_calls`, `_create`, `_patch`), which return encoded JSON, and this class decodes the results.
     """
 
-    async def get(self, kind: type[T], name: str, namespace: str = "") -> T:
+    async def get[T: Kind](self, kind: type[T], name: str, namespace: str = "") -> T:
         """Return one object, reflecting every write acknowledged before the call.
 
         Raises NotFound if the object does not exist.
@@ -68,7 +68,7 @@ class ObjectsClient(RawObjects):
         response = await self._calls.get(ref(kind.resource, namespace, name))
         return msgspec.json.decode(response, type=kind)
 
-    async def list(
+    async def list[T: Kind](
         self,
         kind: type[T],
         namespace: str = "",
@@ -99,7 +99,7 @@ class ObjectsClient(RawObjects):
                     items.extend(map(decode, page.items[start : start + DECODED_AT_ONCE]))
         return Listed(items, page.resource_version)
 
-    async def pages(
+    async def pages[T: Kind](
         self,
         kind: type[T],
         namespace: str = "",
@@ -107,7 +107,7 @@ class ObjectsClient(RawObjects):
         limit: int,
         label_selector: str = "",
         field_selector: str = "",
-    ) -> AsyncGenerator[Listed[T], None]:
+    ) -> AsyncGenerator[Listed[T]]:
         """Yield the matching objects in pages of at most `limit`, all at one resourceVersion.
 
         Raises Gone if that resourceVersion is compacted before the next page is requested.
@@ -121,7 +121,7 @@ class ObjectsClient(RawObjects):
             async for page in pages:
                 yield Listed([decode(item) for item in page.items], page.resource_version)
 
-    async def watch(
+    async def watch[T: Kind](
         self,
         kind: type[T],
         namespace: str = "",
@@ -132,7 +132,7 @@ class ObjectsClient(RawObjects):
         bookmarks: bool = True,
         decode: Callable[[bytes], T] | None = None,
         on_open: Callable[[], None] | None = None,
-    ) -> AsyncGenerator[Event[T], None]:
+    ) -> AsyncGenerator[Event[T]]:
         """Yield the changes after `resource_version` until the server ends the stream.
 
         The server does so every few minutes: resume from the last resourceVersion received. Raises
@@ -152,7 +152,7 @@ class ObjectsClient(RawObjects):
             async for event in events:
                 yield Event(event.type, decode(event.object))
 
-    async def create(
+    async def create[T: Kind](
         self,
         kind: type[T],
         obj: Json | T,
@@ -173,7 +173,7 @@ class ObjectsClient(RawObjects):
             response = b"{}"
         return msgspec.json.decode(response, type=kind)
 
-    async def update(
+    async def update[T: Kind](
         self, kind: type[T], obj: Json, namespace: str = "", *, subresource: str = ""
     ) -> T:
         """Replace an object and return it as stored.
@@ -196,7 +196,7 @@ class ObjectsClient(RawObjects):
         )
         return msgspec.json.decode(response, type=kind)
 
-    async def patch(
+    async def patch[T: Kind](
         self,
         kind: type[T],
         name: str,
@@ -223,7 +223,7 @@ class ObjectsClient(RawObjects):
         )
         return msgspec.json.decode(response, type=kind)
 
-    async def apply(
+    async def apply[T: Kind](
         self,
         kind: type[T],
         obj: Json,
@@ -251,7 +251,7 @@ class ObjectsClient(RawObjects):
             force=force,
         )
 
-    async def delete(
+    async def delete[T: Kind](
         self,
         kind: type[T],
         name: str,
@@ -277,7 +277,7 @@ class ObjectsClient(RawObjects):
             propagation=propagation,
         )
 
-    async def delete_collection(
+    async def delete_collection[T: Kind](
         self,
         kind: type[T],
         namespace: str = "",

@@ -189,7 +189,7 @@ class RawObjects:
         label_selector: str = "",
         field_selector: str = "",
         bookmarks: bool = True,
-    ) -> AsyncGenerator[JsonEvent, None]:
+    ) -> AsyncGenerator[JsonEvent]:
         """Like `ObjectsClient.watch`, but yield the objects as JSON trees."""
         events = self._calls.watch(
             ref(resource, namespace),

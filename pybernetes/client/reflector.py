@@ -10,12 +10,11 @@ Source: client-go tools/cache/reflector.go.
 """
 
 from collections.abc import Sequence
-from typing import Generic
 
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
 
-from .kinds import Key, T, key_of
+from .kinds import Key, Kind, key_of
 from .objects import Event, Listed
 
 
@@ -32,7 +31,7 @@ class Watch:
 
 
 @dataclass(frozen=True, slots=True)
-class Change(Generic[T]):
+class Change[T: Kind]:
     """An object was added (`old` is None), updated, or deleted (`new` is None)."""
 
     old: T | None
@@ -72,7 +71,7 @@ class Cursor:
             self._resume_version = ""
 
 
-class Reflector(Cursor, Generic[T]):
+class Reflector[T: Kind](Cursor):
     """A cursor with the cached state of the collection."""
 
     def __init__(self) -> None:

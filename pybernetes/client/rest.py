@@ -113,7 +113,7 @@ class Rest:
 
     async def stream(
         self, path: str, query: Query = (), *, accept: str = "*/*"
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield the body of a GET as it arrives, without a deadline. Close it with `aclosing`."""
         import aiohttp
 

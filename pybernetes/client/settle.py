@@ -55,7 +55,7 @@ class Round:
     left: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The work that components still had pending at the timeout."""
 
-    def busy_since(self, before: "Round") -> dict[str, tuple[str, ...]]:
+    def busy_since(self, before: Round) -> dict[str, tuple[str, ...]]:
         """Return why each busy component is busy; an empty result means that all have settled.
 
         If any component has reported pending work, that is the result. Otherwise a component is

@@ -13,12 +13,12 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from sys import intern
 from types import UnionType
-from typing import Any, Final, Generic, TypedDict, get_args, get_origin
+from typing import Any, Final, TypedDict, get_args, get_origin
 
 import msgspec
 from msgspec.structs import force_setattr
 
-from .kinds import T
+from .kinds import Kind
 
 SHARED_AFTER: Final = 100
 """Sharing starts when a cache has this many objects, and stops below half as many."""
@@ -43,7 +43,7 @@ Converter = Callable[[Any], Any]
 """A function that turns an intermediate value into the value of a Struct's field."""
 
 
-class CacheDecoder(Generic[T]):
+class CacheDecoder[T: Kind]:
     """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
     def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
@@ -79,7 +79,7 @@ class CacheDecoder(Generic[T]):
         return obj
 
 
-def sharing(
+def sharing[T: Kind](
     kind: type[T], *, managed_fields: bool, object_count: Callable[[], int]
 ) -> Callable[[bytes], T]:
     """Return a decoder whose objects share equal parts. `object_count` gives the cache's size."""
@@ -100,7 +100,7 @@ class _PartCaches:
         self._object_count = object_count
         self._generation_bytes = 0
 
-    def of(self, type_: Any) -> "_PartCache":
+    def of(self, type_: Any) -> _PartCache:
         if type_ not in self._by_type:
             self._by_type[type_] = _PartCache(type_, self._on_new_entry)
         return self._by_type[type_]

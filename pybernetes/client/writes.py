@@ -6,11 +6,9 @@ caught up. Source: Kubernetes pkg/controller/util/consistency.
 """
 
 from collections.abc import Callable, Hashable
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from .kinds import Kind
-
-K = TypeVar("K", bound=Hashable)
 
 SWEEP_KEYS_MIN: Final = 16
 """The number of keys at which `Writes` first sweeps: it drops the keys whose writes were seen.
@@ -35,7 +33,7 @@ class Cache(Protocol):
         ...
 
 
-class Writes(Generic[K]):
+class Writes[K: Hashable]:
     """The writes under each key that the caches do not reflect yet.
 
     A key is *settled* once the caches reflect all of its writes. A controller that skips an

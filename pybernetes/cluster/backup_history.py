@@ -46,7 +46,7 @@ def read(spec: ClusterSpec) -> History:
         history = History(**valid)
         if history.scheduled_time:
             timestamps.parse(history.scheduled_time)  # only to detect a damaged time
-    except (FileNotFoundError, ValueError, AttributeError):
+    except FileNotFoundError, ValueError, AttributeError:
         return History()
     return history
 

@@ -129,7 +129,7 @@ class Processes:
     stopping: bool = False
 
     @classmethod
-    def of(cls, plan: Iterable[Process]) -> "Processes":
+    def of(cls, plan: Iterable[Process]) -> Processes:
         """Return the initial state, before any process is started."""
         return cls(
             {

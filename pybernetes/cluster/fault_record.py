@@ -69,7 +69,7 @@ def is_paused_on_purpose(spec: ClusterSpec, process: str) -> bool:
         return True
     try:
         faults = read(spec)
-    except (ClusterError, OSError):  # the agent's successor will report that
+    except ClusterError, OSError:  # the agent's successor will report that
         return False
     nodes = local_nodes(spec).values()
     return any(node.process == process and faults.has(Kind.PAUSE, node.name) for node in nodes)

@@ -202,7 +202,7 @@ class _Service:
     context: Context = field(default_factory=Context)
     ready: asyncio.Event = field(default_factory=asyncio.Event)
     stop_requested: asyncio.Event = field(default_factory=asyncio.Event)
-    task: "asyncio.Task[None] | None" = None
+    task: asyncio.Task[None] | None = None
 
     def prepare_context(self, sockets: dict[str, socket.socket]) -> None:
         """Set the context variables for the service's sockets, state reports and logging."""

@@ -132,7 +132,7 @@ def _has_unknown_content(path: Path, directory: Path) -> bool:
         info = path.lstat()
         if stat.S_ISDIR(info.st_mode):
             return any(_has_unknown_content(entry, directory) for entry in path.iterdir())
-    except (PermissionError, RecursionError):
+    except PermissionError, RecursionError:
         return True
     name = str(path.relative_to(directory)).removesuffix(PARTIAL)
     if name == "run/lock":

@@ -2,11 +2,9 @@
 
 import dataclasses
 from enum import Enum, StrEnum, auto
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from pybernetes.primitives.dataclass import dataclass
-
-T = TypeVar("T")
 
 
 class Group(StrEnum):
@@ -65,7 +63,7 @@ class Service(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Setting(Generic[T]):
+class Setting[T]:
     """Everything that is declared about one setting, except its name and type."""
 
     default: T

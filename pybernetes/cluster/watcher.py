@@ -25,7 +25,7 @@ WAIT_THEN_EXECUTE = (
     "import fcntl, os, sys; fcntl.lockf(0, fcntl.LOCK_EX); os.execv(sys.argv[1], sys.argv[1:])"
 )
 
-_running: set["Watcher"] = set()
+_running: set[Watcher] = set()
 """Keeps the garbage collector from releasing a lock while its owner lives."""
 
 

@@ -12,10 +12,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar, Union, cast, get_args, get_origin
-
-C = TypeVar("C")
-T = TypeVar("T")
+from typing import Any, Union, cast, get_args, get_origin
 
 _TRUE_WORDS = frozenset({"1", "true", "yes", "on"})
 _FALSE_WORDS = frozenset({"0", "false", "no", "off"})
@@ -26,7 +23,7 @@ class ConfigError(ValueError):
     """A flag or environment variable is invalid; the message names it."""
 
 
-def option(
+def option[T](
     default: T,
     help: str,
     *,
@@ -75,7 +72,7 @@ def variable_of(prefix: str, flag: str) -> str:
     return prefix + flag.removeprefix("--").replace("-", "_").upper()
 
 
-def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[str, str]) -> C:
+def parse[C](config: type[C], program: str, argv: Sequence[str], environ: Mapping[str, str]) -> C:
     """Read settings: a flag wins over the environment, which wins over the default.
 
     `--help` prints and exits as argparse does. Raises ConfigError for unknown or malformed
@@ -143,7 +140,7 @@ def _parse_simple_flags(argv: Sequence[str], names: Set[str]) -> dict[str, list[
     return flag_values
 
 
-def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
+def overlaid[C](config: C, program: str, overrides: Mapping[str, str]) -> C:
     """Return `config` with `overrides` applied to the settings that still have their defaults.
 
     The keys of `overrides` are flags without the leading dashes, as in `{"dns-port": "53"}`. Flags

@@ -8,14 +8,12 @@ before any request is sent. That cannot replace OpenSSL: our check sees no inter
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pybernetes.transport import key_pairs
 
 from .clock import SystemClock
 from .trust import UNKNOWN_ISSUER, client_context, insecure_context, trusting
-
-T = TypeVar("T")
 
 _ALPN: Final = ("http/1.1",)
 """No HTTP/2, so requests spread over endpoints."""
@@ -48,7 +46,7 @@ class PeerTls:
         self._preferred_context = self._openssl_context
         """The context that last accepted the server, which is tried first."""
 
-    async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
+    async def connect[T](self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
         """Call `attempt`, which opens a connection, with a context that accepts the server.
 
         After a refusal, it may be called again with another context. Raises what `attempt` raises.

@@ -8,7 +8,6 @@ import ssl
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import TypeVar
 
 import uvloop
 
@@ -21,8 +20,6 @@ from pybernetes.transport.event_loop import EventLoop
 
 from . import config as configuration
 from . import crashes, log_queue
-
-C = TypeVar("C")
 
 DRAIN_GRACE_S = 5.0
 """Grace period for calls in flight after a stop signal."""
@@ -60,7 +57,7 @@ class Service:
 GC_THRESHOLDS = (50_000, 20, 100)
 """The garbage collector's thresholds after startup, far above Python's defaults."""
 
-Start = Callable[[C, asyncio.TaskGroup, AsyncExitStack], Awaitable[Service]]
+type Start[C] = Callable[[C, asyncio.TaskGroup, AsyncExitStack], Awaitable[Service]]
 """Starts a service, given its settings, the group for its tasks and the stack for its clean-up."""
 
 
@@ -68,7 +65,7 @@ class _Stopped(Exception):
     """Raised inside the task group to cancel the remaining tasks."""
 
 
-async def serve(
+async def serve[C](
     start: Start[C], config: C, stop: asyncio.Event, *, drain_s: float | None = None
 ) -> None:
     """Run a service until `stop`. A crash in any of its tasks is a crash of the process."""
@@ -86,7 +83,7 @@ async def serve(
         pass
 
 
-def run(
+def run[C](
     program: str, config_class: type[C], start: Start[C], argv: Sequence[str] | None = None
 ) -> int:
     """Parse settings, serve until SIGTERM or SIGINT, return the exit code.
@@ -103,7 +100,7 @@ def run(
     return run_with(program, settings, start)
 
 
-def run_with(program: str, settings: C, start: Start[C]) -> int:
+def run_with[C](program: str, settings: C, start: Start[C]) -> int:
     """Like `run`, with settings that are already parsed."""
     with log_queue.standard_streams():
         code = _run_to_end(program, settings, start)
@@ -112,7 +109,7 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     return code
 
 
-def _run_to_end(program: str, settings: C, start: Start[C]) -> int:
+def _run_to_end[C](program: str, settings: C, start: Start[C]) -> int:
     own_process.configure_grpcio_for_service()
     raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)
@@ -167,7 +164,7 @@ def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
     loop.call_later(until_tick_s(HEARTBEAT_S), _send_heartbeats, loop)
 
 
-def _with_gc_tuning(start: Start[C]) -> Start[C]:
+def _with_gc_tuning[C](start: Start[C]) -> Start[C]:
     """Wrap `start` to freeze startup objects and raise the GC thresholds; cycles are rare."""
 
     async def start_and_tune(

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
 from ipaddress import ip_address
-from typing import Final, TypeVar
+from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -20,8 +20,6 @@ from cryptography.x509 import Certificate
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from .trust import EXPIRED, UNKNOWN_ISSUER, WRONG_NAME, WRONG_USAGE
-
-E = TypeVar("E", bound=x509.ExtensionType)
 
 RSA_BITS_MIN: Final = 1024
 _SERVER_USAGES: Final = {
@@ -141,7 +139,7 @@ def _has_name(certificate: Certificate, host: str) -> bool:
     )
 
 
-def _extension(certificate: Certificate, kind: type[E]) -> E | None:
+def _extension[E: x509.ExtensionType](certificate: Certificate, kind: type[E]) -> E | None:
     values = (extension.value for extension in certificate.extensions)
     return next((value for value in values if isinstance(value, kind)), None)
 

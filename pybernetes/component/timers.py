@@ -73,7 +73,7 @@ class _MovableTimer:
     def __init__(
         self,
         clock: MovableClock,
-        pending: "dict[_MovableTimer, None]",
+        pending: dict[_MovableTimer, None],
         due_s: float,
         callback: Callable[[], object],
     ) -> None:

@@ -44,7 +44,7 @@ class TlsFiles:
     key: Path
 
     @classmethod
-    def of_admin(cls, pki: Path) -> "TlsFiles":
+    def of_admin(cls, pki: Path) -> TlsFiles:
         """Return the administrator's files in a cluster's PKI directory."""
         return cls(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
 

@@ -24,14 +24,11 @@ import random
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
 from time import monotonic
-from typing import Generic, TypeVar
 
 from pybernetes.primitives.backoff import delay_s
 
 from . import timers
 from .metrics import Histogram
-
-K = TypeVar("K", bound=Hashable)
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 30.0
@@ -42,7 +39,7 @@ DURATIONS_S = tuple(10.0**exponent for exponent in range(-8, 2))
 """The histogram buckets that Kubernetes' dashboards expect."""
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     """A queue of keys to reconcile, each held by one worker at a time."""
 
     def __init__(

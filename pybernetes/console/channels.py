@@ -21,7 +21,7 @@ from .core import params
 class View:
     """A channel with a series of values."""
 
-    run: Callable[[Cluster, Any], AsyncGenerator[Json, None]]
+    run: Callable[[Cluster, Any], AsyncGenerator[Json]]
     params: type[params.Nothing]
     """The type of its parameters; `Nothing` is the base class of all such types."""
     is_incremental: bool = False

@@ -7,7 +7,6 @@ aborted, since a stream from a dead server could stay silent forever.
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeVar
 
 from pybernetes.client.rest import Rest
 from pybernetes.machinery.errors import (
@@ -30,8 +29,6 @@ FAILURES_MAX = 5
 """How often one read may fail in a row, while the API server is ready, before it gives up."""
 
 REJECTED = "it rejects the credentials; if they have expired, renew them and restart the console"
-
-T = TypeVar("T")
 
 
 def is_transient(error: ApiError) -> bool:
@@ -63,7 +60,7 @@ class ConnectionState:
             await self._probe()
             await asyncio.sleep(PROBE_INTERVAL_S if self.connected else PROBE_RETRY_S)
 
-    async def states(self) -> AsyncGenerator[tuple[bool, str], None]:
+    async def states(self) -> AsyncGenerator[tuple[bool, str]]:
         """Yield `connected` and `message`, now and after every change."""
         self._page_count += 1
         self._has_pages.set()
@@ -86,7 +83,7 @@ class ConnectionState:
         self.message = problem
         self._changes.notify()
 
-    async def retrying(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def retrying[T](self, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of a read, which is repeated after outages and transient errors."""
         failures = 0
         while True:

@@ -21,7 +21,7 @@ RETRY_S = 2.0
 """The delay between attempts to evict a pod that a PDB protects."""
 
 
-async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
+async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json]:
     """Cordon a node, evict its pods, and yield the progress until they are gone."""
     path = await node_path(cluster, params)
     kind = await cluster.kind("pods")

@@ -31,7 +31,7 @@ async def kinds(cluster: Cluster, params: Nothing) -> Json:
     }
 
 
-async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, None]:
+async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json]:
     """Yield the names of all namespaces, or only the user's own if listing them is forbidden."""
     try:
         with cluster.mirrors.shared(Selection(await cluster.kind("namespaces")), Rows) as mirror:
@@ -41,7 +41,7 @@ async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, 
         yield {"names": [cluster.namespace], "all": False}
 
 
-async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]:
+async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json]:
     """Yield one page of a resource's objects. A cluster-scoped resource ignores the namespace."""
     kind = await cluster.kind(params.resource)
     if "list" not in kind.verbs:

@@ -26,7 +26,7 @@ from .core.tables import Key, Objects, TableRow
 from .mirror import Selection
 
 
-async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[Json, None]:
+async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[Json]:
     """Yield the content of the health page: the findings, with logs, and the object counts."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
@@ -34,14 +34,14 @@ async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[J
             yield health(watcher.model, namespace, shown)
 
 
-async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[Json, None]:
+async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[Json]:
     """Yield the cluster map for a namespace and a search text."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
             yield cluster_map(watcher.model, namespace, scope.search, findings)
 
 
-async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator[Json, None]:
+async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator[Json]:
     """Yield an object's findings and related objects. The object need not exist."""
     kind, _ = await cluster.locate(target)
     ref = Ref.to(kind.resource, target.namespace, target.name)

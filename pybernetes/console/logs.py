@@ -30,7 +30,7 @@ RETRY_S = 2.0
 SKIPPED = "The container logs faster than the console shows; some lines were skipped."
 
 
-async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
+async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json]:
     """Yield new lines. Each run of the container, and each new connection, starts with a reset."""
     ref = Ref(resource="pods", namespace=params.namespace, name=params.name)
     kind, path = await cluster.locate(ref, "log")
@@ -93,7 +93,7 @@ class _Log:
                 raise BadRequest(f'pod {self._params.name} has no container "{self._container}"')
         return latest_run(pod, self._container)
 
-    async def read(self, run: Run) -> AsyncGenerator[Json, None]:
+    async def read(self, run: Run) -> AsyncGenerator[Json]:
         """Yield a log to its end. The page applies backpressure, so nothing is buffered."""
         query = {"container": self._container, "previous": str(self._params.previous).lower()}
         query["timestamps"] = str(self._params.timestamps).lower()
@@ -124,7 +124,7 @@ class _Log:
                 else:  # the log has ended
                     return
 
-    async def _read_batches(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
+    async def _read_batches(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None]:
         """Yield the lines of one connection, and None if they come too fast."""
         splitter = Lines()
         line_count = 0

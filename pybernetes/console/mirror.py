@@ -9,7 +9,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import aclosing, contextmanager, suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from pybernetes.client.rest import Rest, path_of
 from pybernetes.logs import get_logger
@@ -35,7 +35,6 @@ LINGER_S = 30.0
 LINGERING_MAX = 4
 """How many mirrors without users keep running; the most recently opened are kept."""
 
-S = TypeVar("S", bound=Store)
 _log = get_logger("console")
 
 
@@ -60,7 +59,7 @@ def _escape_selector_value(value: str) -> str:
     return re.sub(r"[\\,=]", r"\\\g<0>", value)
 
 
-class Mirror(Generic[S]):
+class Mirror[S: Store]:
     """Mirrors one selection. It survives API server outages; any other error stops it."""
 
     def __init__(
@@ -184,7 +183,7 @@ class Mirror(Generic[S]):
             while True:
                 await self._connection.retrying(self._watch)
                 await asyncio.sleep(REWATCH_PAUSE_S)
-        except (Forbidden, MethodNotAllowed):
+        except Forbidden, MethodNotAllowed:
             raise
         except ApiError:
             return
@@ -237,7 +236,7 @@ class Mirrors:
         self._shared: dict[Selection, _SharedMirror] = {}
 
     @contextmanager
-    def private(self, selection: Selection, store: S) -> Iterator[Mirror[S]]:
+    def private[S: Store](self, selection: Selection, store: S) -> Iterator[Mirror[S]]:
         """Run a mirror for the duration of a block."""
         mirror = Mirror(self._rest, self._connection, selection, store)
         task = self._tasks.create_task(mirror.run())
@@ -247,7 +246,7 @@ class Mirrors:
             task.cancel()
 
     @contextmanager
-    def shared(
+    def shared[S: Store](
         self,
         selection: Selection,
         new_store: Callable[[], S],

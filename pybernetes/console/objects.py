@@ -27,7 +27,7 @@ NO_METRICS = "There are no metrics, because nothing is running or the node does 
 _ACCESS_REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
-async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
+async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json]:
     """Yield an object's details."""
     kind, path = await cluster.locate(ref)
     retrying = cluster.connection.retrying
@@ -75,7 +75,7 @@ async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int |
     return int(obj.get("spec", {}).get("replicas", 0))
 
 
-async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
+async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json]:
     """Yield the Events about the object that `ref` names.
 
     If `ref.uid` is empty, the Events of earlier objects with the same name are included.
@@ -99,7 +99,7 @@ async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
             yield {"events": newest(filter(is_about, store.objects.values()))}
 
 
-async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
+async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json]:
     """Yield the samples of CPU and memory usage since the view was opened."""
     kind, _ = await cluster.locate(ref)
     # Each sample has the Unix time, the cores and the bytes.

@@ -64,7 +64,7 @@ class Page:
                 return "expected a text message"
             try:
                 request = _REQUEST_DECODER.decode(message.data)
-            except (msgspec.DecodeError, RecursionError):
+            except msgspec.DecodeError, RecursionError:
                 return "malformed request"
             if request.close is not None:
                 if task := self._channels.pop(request.close, None):

@@ -35,7 +35,7 @@ class StaticFiles:
         try:
             path = self._files[request.path]
             uncompressed, compressed, etag = _read(path, path.stat().st_mtime_ns)
-        except (KeyError, FileNotFoundError):
+        except KeyError, FileNotFoundError:
             return web.Response(status=404, text="Not found.\n")
         headers = {"ETag": f'W/"{etag}"', "Cache-Control": "no-cache", "Vary": "Accept-Encoding"}
         if any(tag.value == etag for tag in request.if_none_match or ()):

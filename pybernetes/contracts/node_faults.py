@@ -111,7 +111,7 @@ class NodeFaults:
         """Return all nodes and peers that the faults name."""
         return {side for fault in self.faults for side in fault.nodes | fault.peers}
 
-    def with_fault(self, new: Fault, networks: Mapping[str, tuple[str, ...]]) -> "NodeFaults":
+    def with_fault(self, new: Fault, networks: Mapping[str, tuple[str, ...]]) -> NodeFaults:
         """Return the faults with one more, whose nodes and peers have these `networks`.
 
         Repeating a fault changes nothing. Stopping a paused node ends its pause.
@@ -129,15 +129,15 @@ class NodeFaults:
             faults = _without(faults, new.nodes, only_kind=Kind.PAUSE)
         return NodeFaults((*faults, new), {**self.networks, **networks})
 
-    def healed(self, nodes: Collection[str]) -> "NodeFaults":
+    def healed(self, nodes: Collection[str]) -> NodeFaults:
         """Return the faults that remain when these nodes are in none, not even as peers."""
         return self._reduced_to(_without(self.faults, frozenset(nodes)))
 
-    def ended(self, ids: Collection[str]) -> "NodeFaults":
+    def ended(self, ids: Collection[str]) -> NodeFaults:
         """Return the faults other than those with these IDs."""
         return self._reduced_to(tuple(fault for fault in self.faults if fault.id not in ids))
 
-    def _reduced_to(self, faults: tuple[Fault, ...]) -> "NodeFaults":
+    def _reduced_to(self, faults: tuple[Fault, ...]) -> NodeFaults:
         remaining = NodeFaults(faults)
         sides = remaining.sides()
         networks = {node: cidrs for node, cidrs in self.networks.items() if node in sides}

@@ -21,7 +21,7 @@ class Staleness:
         return f"{self.since} {shortened}"
 
     @classmethod
-    def parse(cls, line: str) -> "Staleness":
+    def parse(cls, line: str) -> Staleness:
         """Read the result of `format`. Raises ValueError."""
         since, _, reason = line.partition(" ")
         return cls(int(since), reason)

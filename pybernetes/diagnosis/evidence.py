@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import grpc
 
@@ -29,8 +29,6 @@ from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from .core import shared_ports, tracer
 from .core.findings import Finding, LogRequest
 from .core.snapshot import ListenerReport, Snapshot, SyncError
-
-T = TypeVar("T")
 
 LOG_LINES: Final = 10
 LOG_LINE_CHARS_MAX: Final = 500
@@ -53,7 +51,7 @@ class Gap(NamedTuple):
     reason: str
 
     @classmethod
-    def of(cls, subject: str, error: errors.ApiError) -> "Gap":
+    def of(cls, subject: str, error: errors.ApiError) -> Gap:
         """Return the gap for an API error."""
         return cls(subject, FORBIDDEN if isinstance(error, errors.Forbidden) else error.message)
 
@@ -151,7 +149,7 @@ async def read_reports(
     return sorted(gaps)
 
 
-async def call_component(
+async def call_component[T](
     component: str,
     access: Access,
     addresses: Addresses,

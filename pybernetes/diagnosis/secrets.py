@@ -30,7 +30,7 @@ async def read_secrets(
             secret = await client.get(Secret, name, namespace)
             data = {key: base64.b64decode(value) for key, value in secret.data.items()}
             secrets[namespace, name] = _content_of(secret, data)
-        except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
+        except errors.NotFound, errors.BadRequest:  # the latter for an impossible name
             tls_error = f"Secret {namespace}/{name} does not exist"
             secrets[namespace, name] = SecretContent(tls_error=tls_error)
         except errors.ApiError as error:

@@ -40,7 +40,7 @@ async def _read_failure(client: ObjectsClient, event: Event) -> WebhookFailure |
         configuration = await client.get_raw(resource, owner.name)
     except errors.Forbidden:
         return WebhookFailure(event, configuration={})
-    except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
+    except errors.NotFound, errors.BadRequest:  # the latter for an impossible name
         return None
     if ref := webhooks.service_of(event, configuration):
         with suppress(errors.NotFound, errors.Forbidden, errors.BadRequest):

@@ -40,7 +40,7 @@ class ProcessAttach:
             size = TERMINAL_SIZE.pack(height, width)
             self._writer.write(encode_frame(FrameKind.RESIZE, size))
 
-    async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         """Yield the stream name and the data of each frame, until the shim disconnects."""
         with suppress(asyncio.IncompleteReadError, ConnectionError):
             while True:

@@ -203,7 +203,7 @@ def shims(root: Path, *verbs: str) -> Iterator[tuple[int, Path]]:
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
                 _, found_marker, after_marker = file.read().partition(marker)
-        except (FileNotFoundError, ProcessLookupError, PermissionError):  # the last with `hidepid`
+        except FileNotFoundError, ProcessLookupError, PermissionError:  # the last with `hidepid`
             continue
         verb, _, arguments = os.fsdecode(after_marker).partition("\0")
         if not found_marker or verb not in verbs:

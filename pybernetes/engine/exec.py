@@ -93,7 +93,7 @@ class ProcessExec:
         if self._is_terminal and self._stdin is not None and not self._stdin.closed:
             resize_terminal(self._stdin.fileno(), rows=height, columns=width)
 
-    async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         """Yield the stream name and the data of each read, until all outputs have ended."""
         open_outputs = dict(self._outputs)
         while open_outputs:

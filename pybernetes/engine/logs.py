@@ -35,7 +35,7 @@ class LogLine:
 
 async def read_log(
     container: Container, *, follow: bool, tail: int | None = None
-) -> AsyncGenerator[LogLine, None]:
+) -> AsyncGenerator[LogLine]:
     """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
     with closing(LogReader(container.log, tail)) as reader:
         if not follow:

@@ -147,6 +147,6 @@ def terminal_size(data: bytes) -> tuple[int, int] | None:
         size = orjson.loads(data[last_start:].lower())
         width = int(size["width"])
         height = int(size["height"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     return (width, height) if 0 < width < SIZE_MAX and 0 < height < SIZE_MAX else None

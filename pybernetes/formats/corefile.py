@@ -18,7 +18,7 @@ class Directive(NamedTuple):
 
     line: int
     words: list[str]
-    block: list["Directive"]
+    block: list[Directive]
 
 
 def parse(text: str) -> list[Directive]:

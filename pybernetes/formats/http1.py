@@ -104,7 +104,7 @@ class _ChunkDecoder:
             self._tail = (self._tail + portion[-_TAIL_BYTES:])[-_TAIL_BYTES:]
             try:
                 self._parser.feed_data(portion)
-            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            except httptools.HttpParserError, httptools.HttpParserUpgrade:
                 raise HttpError(400, "malformed chunked encoding") from None
             # Framing bytes add up, and each body byte pays off some of them. So endless chunk
             # extensions reach the limit, while a long body in tiny chunks does not.

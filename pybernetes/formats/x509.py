@@ -77,7 +77,7 @@ class _DerValue:
     def content(self) -> bytes:
         return self.data[self.start : self.end]
 
-    def children(self) -> Iterator["_DerValue"]:
+    def children(self) -> Iterator[_DerValue]:
         """Yield the values nested in this one. Raises ValueError."""
         offset = self.start
         while offset < self.end:

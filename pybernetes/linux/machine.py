@@ -73,5 +73,5 @@ def boot_id() -> str:
     """
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return str(cpu_stat().booted_at_s)

@@ -49,7 +49,7 @@ class Claim(NamedTuple):
     purpose: int
     network: IPv4Network
 
-    def replaces(self, other: "Claim") -> bool:
+    def replaces(self, other: Claim) -> bool:
         """Return whether this claim's routes and rules have the names of another proxy's."""
         is_same_range = self.network.network_address == other.network.network_address
         has_same_names = is_same_range and self.purpose == other.purpose != Purpose.ISOLATION

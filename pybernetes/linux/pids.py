@@ -29,7 +29,7 @@ def read_proc_file(pid: int | Literal["self"], name: str) -> str | None:
     try:
         with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
             return os.fsdecode(file.readall())
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return None
 
 
@@ -82,7 +82,7 @@ def thread_states(pid: int) -> set[str]:
         return {state} if state else set()
     try:
         threads = os.listdir(f"/proc/{pid}/task")
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # the last with `hidepid`
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # the last with `hidepid`
         return set()
     stats = (read_stat(pid, int(thread)) for thread in threads)
     return {stat.state for stat in stats if stat}
@@ -120,7 +120,7 @@ def tree_cpu_ticks(pid: int) -> int:
         tree = [root, *root.children(recursive=True)]
         cpu_s = sum(sum(process.cpu_times()[:2]) for process in tree)  # user and system time
         return round(cpu_s * os.sysconf("SC_CLK_TCK"))
-    except (psutil.NoSuchProcess, psutil.AccessDenied):
+    except psutil.NoSuchProcess, psutil.AccessDenied:
         return 0
 
 

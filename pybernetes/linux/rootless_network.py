@@ -84,7 +84,7 @@ class RootlessNetwork:
     """The range of the nodes' IPs, if each node has its own network (`node_networks.py`)."""
 
     @classmethod
-    def find(cls, directory: Path | None, pods: str, services: str) -> "RootlessNetwork | None":
+    def find(cls, directory: Path | None, pods: str, services: str) -> RootlessNetwork | None:
         """Return the network of the holder in `directory`; None if pods share the host's."""
         if directory is None or failure(directory):
             return None
@@ -113,7 +113,7 @@ class RootlessNetwork:
         """
         try:
             packed = socket.inet_pton(socket.AF_INET, host)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         ip_number = int.from_bytes(packed)
         if self.nodes is not None and _contains(self.nodes, ip_number):

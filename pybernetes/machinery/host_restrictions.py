@@ -45,7 +45,7 @@ class Restriction(NamedTuple):
     def __str__(self) -> str:
         return f"{self.cause}. Fix: {self.fix}"
 
-    def with_effect(self, effect: str) -> "Restriction":
+    def with_effect(self, effect: str) -> Restriction:
         """Return the restriction with a clause before its cause that says what does not work."""
         return self._replace(cause=f"{effect}, because {self.cause}")
 

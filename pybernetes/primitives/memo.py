@@ -9,11 +9,7 @@ import sys
 from collections.abc import Callable, Iterable
 from functools import cache, wraps
 from operator import attrgetter, itemgetter
-from typing import Any, Final, TypeVar, cast
-
-K = TypeVar("K")
-V = TypeVar("V")
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any, Final, cast
 
 MEMOIZED_BYTES_MAX: Final = 8 << 20
 """The limit for all memoized functions of a process together."""
@@ -65,7 +61,7 @@ def _contents_of(value_type: type) -> Callable[[Any], Iterable[Any]] | None:
     return attrgetter(*names) if names else None
 
 
-class BoundedCache(dict[K, V]):
+class BoundedCache[K, V](dict[K, V]):
     """A dict that is emptied when it is full. Add entries only with `put`."""
 
     __slots__ = ("_bytes", "_bytes_max")
@@ -121,7 +117,9 @@ class _Budget:
 _budget: Final = _Budget()
 
 
-def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
+def memoized[F: Callable[..., Any]](
+    function: F, hidden_bytes: Callable[..., int] | None = None
+) -> F:
     """Cache the results of a pure module-level function. Exceptions are not cached.
 
     `hidden_bytes` is called with the function's arguments. It estimates the memory of the result

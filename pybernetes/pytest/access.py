@@ -44,7 +44,7 @@ class Access:
         self.client = connection.client
 
     @classmethod
-    async def open(cls, kubeconfig: Path, stack: AsyncExitStack) -> "Access":
+    async def open(cls, kubeconfig: Path, stack: AsyncExitStack) -> Access:
         """Return a connection that stays open until `stack` closes. Raises KubeconfigError."""
         opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
         return cls(await stack.enter_async_context(opening))

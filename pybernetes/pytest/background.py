@@ -5,13 +5,11 @@ import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.cluster.errors import ClusterError
 from pybernetes.logs import NullOutput, write_to
 from pybernetes.transport.event_loop import EventLoop
-
-T = TypeVar("T")
 
 CLOSE_S = 2.0
 """The close timeout: uvloop would wait forever for the open handles of a crashed service."""
@@ -25,7 +23,7 @@ class Background:
         self._thread = threading.Thread(target=self._run, name="pybernetes", daemon=True)
         self._thread.start()
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the thread and wait for its result."""
         future = self.submit(work)
         try:
@@ -33,11 +31,11 @@ class Background:
         finally:
             future.cancel()  # in case the caller was interrupted
 
-    async def arun(self, work: Coroutine[Any, Any, T]) -> T:
+    async def arun[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the thread without blocking the caller's event loop."""
         return await asyncio.wrap_future(self.submit(work))
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> "Future[T]":
+    def submit[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine on the thread."""
         context = Context()  # do not inherit the test's context variables
         context.run(write_to, NullOutput())  # our logs stay out of the test's output
@@ -56,7 +54,7 @@ class Background:
         self._loop.close()
 
 
-async def run_while_alive(work: Coroutine[Any, Any, T], life: "asyncio.Task[None]") -> T:
+async def run_while_alive[T](work: Coroutine[Any, Any, T], life: asyncio.Task[None]) -> T:
     """Await `work`; cancel it and raise if `life`, an in-process cluster's task, ends first."""
     task = asyncio.get_running_loop().create_task(work)
     try:

@@ -130,7 +130,7 @@ def _wrap_scenario(cluster: Any, function: ScenarioFunction) -> Scenario:
 
 async def _run_steps(
     parent: Any, scenario: ScenarioFunction, last_step: Step, target: Target
-) -> AsyncGenerator[Step, None]:
+) -> AsyncGenerator[Step]:
     """Run a scenario in `target`, a copy of the cluster `parent`; yield each finished step.
 
     The scenario blocks, and its calls need this event loop, so it runs in a thread of its own.

@@ -7,7 +7,7 @@ These classes give a test blocking access to the state of the fault proxy (`test
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 from weakref import WeakKeyDictionary
 
 from pybernetes.machinery.errors import qualified
@@ -18,8 +18,6 @@ from pybernetes.testbed.core.requests import SUBRESOURCES, Request, RequestLog
 
 from .access import Access
 from .teardown import StartedOperator
-
-R = TypeVar("R")
 
 WAIT_S = 30.0
 
@@ -37,7 +35,7 @@ def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
 class _Cluster(Protocol):
     operators: list[StartedOperator]
 
-    def run(self, work: Coroutine[Any, Any, R]) -> R: ...
+    def run[R](self, work: Coroutine[Any, Any, R]) -> R: ...
     async def access(self) -> Access: ...
 
 
@@ -54,7 +52,7 @@ class _View:
         self._cluster = namespace.cluster
         self._faults, self._log = faults_and_log(namespace)
 
-    def _on_loop(self, function: Callable[[], R]) -> R:
+    def _on_loop[R](self, function: Callable[[], R]) -> R:
         __tracebackhide__ = True
 
         async def call() -> R:

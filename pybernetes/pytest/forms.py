@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,7 +22,6 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Resource
 from pybernetes.testbed.manifests import SUFFIXES, Manifest
 
-C = TypeVar("C", bound=type)
 Word = str | float | os.PathLike[str]
 """One argument of a command line."""
 Selector = str | Mapping[str, Any] | LabelSelector
@@ -185,7 +184,7 @@ def manifest_of(manifest: Any) -> Manifest:
     return manifest
 
 
-def with_usage(cls: C) -> C:
+def with_usage[C: type](cls: C) -> C:
     """Make a class's public methods show their parameters when a call does not fit them."""
     for name, method in vars(cls).items():
         if inspect.isfunction(method) and not name.startswith("_"):

@@ -2,20 +2,18 @@
 
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Protocol
 
 from .namespace import Namespace
 
-P = ParamSpec("P")
-R = TypeVar("R")
-Method = Callable[Concatenate[Namespace[Any], P], Coroutine[Any, Any, R]]
+type Method[**P, R] = Callable[Concatenate[Namespace[Any], P], Coroutine[Any, Any, R]]
 
 
 class _Pyb(Protocol):
     _operations: Namespace[Any]
 
 
-def blocking_method(method: Method[P, R]) -> Callable[Concatenate[_Pyb, P], R]:
+def blocking_method[**P, R](method: Method[P, R]) -> Callable[Concatenate[_Pyb, P], R]:
     """Turn a coroutine of `Namespace` into a method of `Pyb`."""
 
     @wraps(method)
@@ -28,7 +26,7 @@ def blocking_method(method: Method[P, R]) -> Callable[Concatenate[_Pyb, P], R]:
     return call
 
 
-def async_method(method: Method[P, R]) -> Callable[Concatenate[_Pyb, P], Awaitable[R]]:
+def async_method[**P, R](method: Method[P, R]) -> Callable[Concatenate[_Pyb, P], Awaitable[R]]:
     """Turn a coroutine of `Namespace` into a method of `AsyncPyb`."""
 
     @wraps(method)

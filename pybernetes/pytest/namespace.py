@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 import orjson
@@ -67,10 +67,7 @@ class _Cluster(teardown.Cluster, Protocol):
     async def settled(self, timeout_s: float) -> None: ...
 
 
-C = TypeVar("C", bound=_Cluster)
-
-
-class Namespace(Generic[C]):
+class Namespace[C: _Cluster]:
     """One namespace of a cluster."""
 
     def __init__(self, cluster: C, name: str, revision: int = 0) -> None:

@@ -52,19 +52,19 @@ class Nodes:
         """The faults since the last teardown of their test or fixture, even if they are healed."""
         self._unclaimed: list[Fault] = []
 
-    def stop(self, *names: str, selector: Selector = "") -> "NodeFault":
+    def stop(self, *names: str, selector: Selector = "") -> NodeFault:
         """Cut the power of nodes. When they are healed, they come back as after a reboot."""
         __tracebackhide__ = True
         return self._inject(Kind.STOP, names, selector)
 
-    def pause(self, *names: str, selector: Selector = "") -> "NodeFault":
+    def pause(self, *names: str, selector: Selector = "") -> NodeFault:
         """Freeze nodes with their pods. When they are healed, everything continues."""
         __tracebackhide__ = True
         return self._inject(Kind.PAUSE, names, selector)
 
     def isolate(
         self, *names: str, selector: Selector = "", from_: str | Sequence[str] | None = None
-    ) -> "NodeFault":
+    ) -> NodeFault:
         """Cut nodes off. They keep running, and reach only each other.
 
         With `from_`, they are cut only from those nodes, or from `"control-plane"`.
@@ -95,7 +95,7 @@ class Nodes:
 
     def _inject(
         self, kind: Kind, names: Sequence[str], selector: Selector, peers: Sequence[str] = ()
-    ) -> "NodeFault":
+    ) -> NodeFault:
         __tracebackhide__ = True
         spec = self._spec()
         new: list[Fault] = []
@@ -184,13 +184,13 @@ class AsyncNodes:
     def __init__(self, blocking: Nodes) -> None:
         self._blocking = blocking
 
-    async def stop(self, *names: str, selector: Selector = "") -> "AsyncNodeFault":
+    async def stop(self, *names: str, selector: Selector = "") -> AsyncNodeFault:
         """Cut the power of nodes, like `Nodes.stop`."""
         __tracebackhide__ = True
         fault = await asyncio.to_thread(self._blocking.stop, *names, selector=selector)
         return AsyncNodeFault(fault)
 
-    async def pause(self, *names: str, selector: Selector = "") -> "AsyncNodeFault":
+    async def pause(self, *names: str, selector: Selector = "") -> AsyncNodeFault:
         """Freeze nodes, like `Nodes.pause`."""
         __tracebackhide__ = True
         fault = await asyncio.to_thread(self._blocking.pause, *names, selector=selector)
@@ -198,7 +198,7 @@ class AsyncNodes:
 
     async def isolate(
         self, *names: str, selector: Selector = "", from_: str | Sequence[str] | None = None
-    ) -> "AsyncNodeFault":
+    ) -> AsyncNodeFault:
         """Cut nodes off, like `Nodes.isolate`."""
         __tracebackhide__ = True
         isolate = partial(self._blocking.isolate, *names, selector=selector, from_=from_)

@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ParamSpec
+from typing import TYPE_CHECKING, Any
 
 from pybernetes.testbed import operator as testbed
 from pybernetes.testbed.operator import CONNECT_S, QUIET_S, STOP_S, Command
@@ -25,8 +25,6 @@ from .teardown import StartedOperator
 
 if TYPE_CHECKING:
     from pybernetes.testbed.launch import Settings
-
-P = ParamSpec("P")
 
 
 class _Handle:
@@ -172,7 +170,7 @@ async def operator(
     handle = Operator(self, started)
     try:
         await handle._restart(timeout_s)
-    except (testbed.OperatorError, asyncio.CancelledError):
+    except testbed.OperatorError, asyncio.CancelledError:
         await started.operator.kill()
         raise
     return handle
@@ -206,7 +204,7 @@ async def _prepare(
     return StartedOperator(namespace, program, exit_stack)
 
 
-def _as_async(
+def _as_async[**P](
     start: Callable[P, Coroutine[Any, Any, Operator]],
 ) -> Callable[P, Coroutine[Any, Any, AsyncOperator]]:
     """Wrap `operator` so that it returns an `AsyncOperator`, with the same parameters."""

@@ -5,6 +5,8 @@ Pybernetes module until a fixture is used. It also uses only the API of pytest 6
 no stash, no new-style hook wrapper, and no annotation is evaluated.
 """
 
+from __future__ import annotations
+
 import argparse
 import os
 import re
@@ -334,14 +336,14 @@ def _namespace_prefix(test_name: str) -> str:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any]:
     """Let the node faults that a fixture causes last as long as the fixture."""
     yield
     _heal_at_teardown(request)
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any]:
     """Heal a test's node faults, before any of its fixtures is torn down."""
     _heal_at_teardown(item)
     yield
@@ -364,7 +366,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Save the artifacts of a failed test's namespace, and name them in the report."""
     outcome = yield
     namespace = _pyb_by_test.get(item)

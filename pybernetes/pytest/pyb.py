@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 from secrets import token_hex
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Self, overload
 
-from pybernetes.client.kinds import T
+from pybernetes.client.kinds import Kind
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import ApiError
@@ -38,8 +38,7 @@ if TYPE_CHECKING:
 
     from .pods import AsyncPods, Pods
 
-R = TypeVar("R")
-Until = str | Callable[[R], object]
+type Until[R] = str | Callable[[R], object]
 
 
 TEST_ERRORS = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
@@ -56,7 +55,7 @@ class Cluster:
         background: Background,
         *,
         spec: ClusterSpec | None = None,
-        life: "asyncio.Task[None] | None" = None,
+        life: asyncio.Task[None] | None = None,
         end: Callable[[], Awaitable[None]] | None = None,
         container: str = "",
         clock: clocks.Clock | None = None,
@@ -90,7 +89,7 @@ class Cluster:
         """Stops, pauses, isolates and heals nodes with their pods."""
         self.is_closed = False
 
-    def namespace(self, name: str = "test") -> "Pyb":
+    def namespace(self, name: str = "test") -> Pyb:
         """Create a namespace whose name starts with `name`, and return a `Pyb` for it.
 
         As a context manager, the result deletes the namespace on exit.
@@ -98,7 +97,7 @@ class Cluster:
         access = self.run(self.access())
         return Pyb(Namespace(self, *self.run(access.create_namespace(name, self._annotations))))
 
-    def in_namespace(self, name: str) -> "Pyb":
+    def in_namespace(self, name: str) -> Pyb:
         """Return a `Pyb` for an existing namespace. Raises NotFound."""
         __tracebackhide__ = True
         pyb = Pyb(Namespace(self, name))
@@ -196,7 +195,7 @@ class Cluster:
             self._access = await Access.open(self.kubeconfig, self._exit_stack)
         return self._access
 
-    def run(self, work: Coroutine[Any, Any, R]) -> R:
+    def run[R](self, work: Coroutine[Any, Any, R]) -> R:
         """Run a coroutine on the client's thread and return its result.
 
         Raises ClusterError if the cluster stops meanwhile.
@@ -207,7 +206,7 @@ class Cluster:
         except TEST_ERRORS as error:
             raise error.with_traceback(None) from None  # hide internal frames from the test
 
-    async def arun(self, work: Coroutine[Any, Any, R]) -> R:
+    async def arun[R](self, work: Coroutine[Any, Any, R]) -> R:
         """Like `run`, without blocking the caller's event loop."""
         __tracebackhide__ = True
         try:
@@ -215,7 +214,7 @@ class Cluster:
         except TEST_ERRORS as error:
             raise error.with_traceback(None) from None
 
-    async def _while_alive(self, work: Coroutine[Any, Any, R]) -> R:
+    async def _while_alive[R](self, work: Coroutine[Any, Any, R]) -> R:
         """Await `work`, but fail as soon as an in-process cluster stops."""
         if self._life is None:
             return await work
@@ -318,7 +317,7 @@ class AsyncPyb(_Common):
         return AsyncPods(self._operations)
 
     @overload
-    async def get(self, kind: type[T], name: str) -> T: ...
+    async def get[T: Kind](self, kind: type[T], name: str) -> T: ...
     @overload
     async def get(self, kind: str, name: str = "") -> Json: ...
     async def get(self, kind: Any, name: str = "") -> Any:
@@ -327,7 +326,7 @@ class AsyncPyb(_Common):
         return await self.cluster.arun(self._operations.get(kind, name))
 
     @overload
-    async def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
+    async def list[T: Kind](self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
     @overload
     async def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
     async def list(self, kind: Any, selector: Selector = "") -> Any:
@@ -336,7 +335,7 @@ class AsyncPyb(_Common):
         return await self.cluster.arun(self._operations.list(kind, selector))
 
     @overload
-    async def wait(
+    async def wait[T: Kind](
         self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
     ) -> T: ...
     @overload
@@ -406,7 +405,7 @@ class Pyb(_Common):
         return Pods(self._operations)
 
     @overload
-    def get(self, kind: type[T], name: str) -> T: ...
+    def get[T: Kind](self, kind: type[T], name: str) -> T: ...
     @overload
     def get(self, kind: str, name: str = "") -> Json: ...
     def get(self, kind: Any, name: str = "") -> Any:
@@ -420,7 +419,7 @@ class Pyb(_Common):
         return self.cluster.run(self._operations.get(kind, name))
 
     @overload
-    def list(self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
+    def list[T: Kind](self, kind: type[T], selector: Selector = "") -> Sequence[T]: ...
     @overload
     def list(self, kind: str, selector: Selector = "") -> Sequence[Json]: ...
     def list(self, kind: Any, selector: Selector = "") -> Any:
@@ -429,7 +428,7 @@ class Pyb(_Common):
         return self.cluster.run(self._operations.list(kind, selector))
 
     @overload
-    def wait(
+    def wait[T: Kind](
         self, kind: type[T], name: str, until: Until[T], *, timeout_s: float | str = ...
     ) -> T: ...
     @overload

@@ -4,7 +4,7 @@ Source: Kubernetes scheduler framework/types.go (HostPortInfo).
 """
 
 from collections.abc import Iterable
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 
@@ -12,7 +12,7 @@ ANY_IP = "0.0.0.0"
 ANNOTATION: Final = "pybernetes.io/host-ports"
 """Node annotation that maps hostPorts to the node's pods. The proxy listens on those ports."""
 
-HostPort: TypeAlias = tuple[str, str, int]
+type HostPort = tuple[str, str, int]
 """Host IP, protocol and port number."""
 
 

@@ -8,7 +8,7 @@ pv_helpers.go).
 
 from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from zlib import crc32
 
 from pybernetes.contracts import local_volumes
@@ -28,8 +28,6 @@ _DEFAULT_CLASS_ANNOTATIONS = (
     well_known.DEFAULT_STORAGE_CLASS,
     well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
-
-V = TypeVar("V")
 
 
 def class_of(obj: Any) -> str:
@@ -141,7 +139,7 @@ def mismatch_reason(volume: Any, claim: Any) -> str:
     return ""
 
 
-def best_match(
+def best_match[V](
     claim: Any,
     volumes: Iterable[V],
     *,

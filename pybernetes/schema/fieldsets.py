@@ -12,14 +12,14 @@ Source: structured-merge-diff fieldpath/{set,serialize}.go.
 
 import json
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import orjson
 
 from pybernetes.formats import go_marshal
 from pybernetes.primitives.memo import memoized
 
-Fields: TypeAlias = dict[str, "Fields"]
+type Fields = dict[str, Fields]
 
 SELF: Final = "."
 LEAF: Final[Fields] = {}
@@ -36,7 +36,7 @@ _STEP_KINDS: Final = ".fkvi"
 _TYPE_ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
 """Values of different types are ordered by type."""
 
-Path: TypeAlias = tuple[str, ...]
+type Path = tuple[str, ...]
 
 
 def union(a: Fields, b: Fields) -> Fields:

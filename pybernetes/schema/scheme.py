@@ -73,7 +73,7 @@ class Scheme:
         """The resource that holds objects of a kind."""
         return self._by_kind.get((group, version, kind))
 
-    def only(self, resources: Iterable[ResourceType], kinds: Iterable[Type] = ()) -> "Scheme":
+    def only(self, resources: Iterable[ResourceType], kinds: Iterable[Type] = ()) -> Scheme:
         """Return a scheme that serves only these resources, with these additional kinds."""
         subset = object.__new__(Scheme)  # `__init__` would register every resource
         subset.types = self.types

@@ -32,26 +32,26 @@ class Shape:
 
     type: Type | None = None
     """For a struct: its type, whose fields each have a shape."""
-    members: "Shape | None" = None
+    members: Shape | None = None
     """For a map: the shape of its values."""
-    items: "Shape | None" = None
+    items: Shape | None = None
     """For an associative list: the shape of its items, which `step` identifies."""
     step: Step | None = None
     is_open: bool = False
     """Whether the value is schemaless: granular if it is an object, otherwise atomic."""
-    step_and_shape_cache: "dict[str, tuple[str, Shape]]" = dataclass_field(
+    step_and_shape_cache: dict[str, tuple[str, Shape]] = dataclass_field(
         default_factory=dict, init=False, repr=False
     )
     """The results of `step_and_shape` for declared fields. Hot loops read it directly."""
 
-    def step_and_shape(self, name: str) -> "tuple[str, Shape]":
+    def step_and_shape(self, name: str) -> tuple[str, Shape]:
         """Return the path element and the shape of a member."""
         child = member_step(name), self.at(name)
         if self.declares(name):
             self.step_and_shape_cache[name] = child
         return child
 
-    def at(self, name: str) -> "Shape":
+    def at(self, name: str) -> Shape:
         """Return the shape of a member."""
         if self.members is not None:
             return self.members

@@ -75,7 +75,7 @@ class Field:
     name: str
     number: int
     scalar: Scalar
-    type: "Type | None"
+    type: Type | None
     """The message type of the field's values; None for scalars."""
     repeated: bool
     map: bool
@@ -166,7 +166,7 @@ class Type:
     handling: Checker | None = None
     """Checks a custom resource by its OpenAPI schema, in place of `fields`; None if built in."""
 
-    def __init__(self, types: "Types", file: Any, index: int) -> None:
+    def __init__(self, types: Types, file: Any, index: int) -> None:
         """Describe the message at `index` in `file`, which is a FileDescriptorProto."""
         proto = file.message_type[index]
         self._types = types
@@ -277,7 +277,7 @@ class Types:
         self._files = [file for file in files if file.package.startswith(PACKAGE)]
         self._types = self._create_types()
 
-    def without(self, omitted: frozenset[str]) -> "Types":
+    def without(self, omitted: frozenset[str]) -> Types:
         """Return the same messages without these fields. Both share the parsed descriptors."""
         reduced = copy.copy(self)
         reduced.omitted = omitted

@@ -51,7 +51,7 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
         return _decoder(type_, 0)(raw, 0, len(raw), tree)
     except UnicodeDecodeError:
         raise WireError("proto: invalid UTF-8") from None
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         raise WireError("unexpected EOF") from None
 
 

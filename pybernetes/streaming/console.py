@@ -33,7 +33,7 @@ class Input:
 class Console(Protocol):
     """The client side of an exec or attach session, independent of the transport."""
 
-    def inputs(self) -> AsyncGenerator[Input, None]:
+    def inputs(self) -> AsyncGenerator[Input]:
         """Yield the client's input until it disconnects. Raises MessageTooBig."""
         ...
 
@@ -54,7 +54,7 @@ class WebSocketConsole:
         self._start = start
         self._framing = channels.framing(socket.protocol)
 
-    async def inputs(self) -> AsyncGenerator[Input, None]:
+    async def inputs(self) -> AsyncGenerator[Input]:
         async with aclosing(channel_input(self._socket, self._framing)) as chunks:
             async for channel, data in chunks:
                 if channel in (STDIN, RESIZE):

@@ -34,7 +34,7 @@ class Session:
         self._idle_timeout = Idle()
         """Its `limited` raises Disconnected if `touch` is not called for too long."""
 
-    async def run(self, agent: "pb_grpc.NodeAgentAsyncStub", opening: Opening) -> None:
+    async def run(self, agent: pb_grpc.NodeAgentAsyncStub, opening: Opening) -> None:
         """Start the session at the agent, then upgrade the client.
 
         Raises ApiError if it cannot start.
@@ -136,7 +136,7 @@ class Session:
             self._idle_timeout.touch()
 
 
-async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
+async def start_session(agent: pb_grpc.NodeAgentAsyncStub, start: pb.ExecStart) -> Any:
     """Start a session at a node agent and return its call. Raises ApiError, AioRpcError."""
     is_exec = bool(start.command)
     method = agent.Exec if is_exec else agent.Attach

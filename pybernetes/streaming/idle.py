@@ -20,7 +20,7 @@ class Idle:
         self._timeout: asyncio.Timeout | None = None
 
     @asynccontextmanager
-    async def limited(self) -> AsyncGenerator[None, None]:
+    async def limited(self) -> AsyncGenerator[None]:
         """Cancel the block and raise Disconnected if the session stays idle for too long."""
         timeout = asyncio.timeout(self._limit_s)
         try:

@@ -142,7 +142,7 @@ class PortForward:
         except* Disconnected as group:
             log.debug("session aborted", why=str(group.exceptions[0]))
 
-    async def _serve_pair(self, agent: "Agent", pair: "_StreamPair") -> None:
+    async def _serve_pair(self, agent: "Agent", pair: _StreamPair) -> None:
         """Forward one connection, once both of its streams are open."""
         try:
             try:
@@ -201,7 +201,7 @@ class PortForward:
             reading.cancel()
 
     async def _serve_channel(
-        self, agent: "Agent", client_side: "_ChannelClientSide", port: int
+        self, agent: "Agent", client_side: _ChannelClientSide, port: int
     ) -> None:
         error_text = await self._forward(agent, port, client_side)
         client_side.abort()
@@ -215,7 +215,7 @@ class _StreamPair:
 
     port: int
     streams: dict[str, SpdyStream] = field(default_factory=dict)
-    task: "asyncio.Task[None] | None" = None
+    task: asyncio.Task[None] | None = None
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, stream_type: str, stream: SpdyStream) -> None:
@@ -232,7 +232,7 @@ class _StreamPair:
 
 
 async def _read_channels(
-    socket: Socket, framing: channels.Framing, client_sides: Sequence["_ChannelClientSide"]
+    socket: Socket, framing: channels.Framing, client_sides: Sequence[_ChannelClientSide]
 ) -> None:
     """Dispatch the client's messages to the connections, and EOF when it disconnects."""
     sides_by_channel = {side.data_channel: side for side in client_sides}

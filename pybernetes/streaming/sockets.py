@@ -50,7 +50,7 @@ def bearer(request: Request) -> str:
     padding = "=" * (-len(token) % 4)
     try:
         return base64.urlsafe_b64decode(token + padding).decode()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise Unauthorized("invalid base64.bearer.authorization token encoding") from None
 
 
@@ -59,9 +59,7 @@ def protocols(request: Request) -> list[str]:
     return [name for name in _offered_protocols(request) if not name.startswith(BEARER)]
 
 
-async def channel_input(
-    socket: Socket, framing: Framing
-) -> AsyncGenerator[tuple[int, bytes], None]:
+async def channel_input(socket: Socket, framing: Framing) -> AsyncGenerator[tuple[int, bytes]]:
     """Yield a channel and a non-empty chunk, until the client disconnects. Raises MessageTooBig."""
     while (message := await socket.receive()) is not None:
         decoded = framing.decode(message)

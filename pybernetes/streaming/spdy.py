@@ -45,7 +45,7 @@ class SocketPipe:
 class SpdyStream:
     """A stream that the client opened."""
 
-    def __init__(self, session: "SpdySession", number: int, headers: Mapping[str, str]) -> None:
+    def __init__(self, session: SpdySession, number: int, headers: Mapping[str, str]) -> None:
         self.number = number
         self.headers = headers
         self.is_eof = False
@@ -113,7 +113,7 @@ class SpdySession:
         self._streams: dict[int, SpdyStream] = {}
         self._may_resume_reading = asyncio.Event()
 
-    async def opened(self) -> AsyncGenerator[SpdyStream, None]:
+    async def opened(self) -> AsyncGenerator[SpdyStream]:
         """Yield each stream that the client opens, until it disconnects.
 
         Streams receive data only while this generator is being iterated.

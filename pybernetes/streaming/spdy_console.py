@@ -114,7 +114,7 @@ class SpdyConsole:
         except TimeoutError:
             raise Disconnected("timed out waiting for client streams") from None
 
-    async def inputs(self) -> AsyncGenerator[Input, None]:
+    async def inputs(self) -> AsyncGenerator[Input]:
         while (item := await self._inputs.get()) is not None:
             yield item
 

@@ -57,7 +57,7 @@ class Tunnel:
         try:
             await self._call.write(message)
         # the call may have finished already
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             raise await self._disconnect_error() from None
 
     async def _disconnect_error(self) -> Disconnected:
@@ -66,8 +66,8 @@ class Tunnel:
 
 @asynccontextmanager
 async def tunnel(
-    agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ForwardStart
-) -> AsyncGenerator[Tunnel, None]:
+    agent: pb_grpc.NodeAgentAsyncStub, start: pb.ForwardStart
+) -> AsyncGenerator[Tunnel]:
     """Open a tunnel for the block. Raises AioRpcError or ApiError if the agent cannot connect."""
     # There is in effect no deadline: the call is cancelled below.
     call: Any = agent.Forward(timeout=CALL_S)

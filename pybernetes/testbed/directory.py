@@ -167,7 +167,7 @@ async def _apply_setup(files: Sequence[File], target: Target) -> None:
         await _perform(file, tree, target)
 
 
-async def _perform_steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step, None]:
+async def _perform_steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step]:
     for file in files:
         for tree in file.objects:
             await _perform(file, tree, target)

@@ -38,7 +38,7 @@ class Running:
     origin: Origin
     spec: ClusterSpec
     clock: MovableClock
-    life: "asyncio.Task[None]"
+    life: asyncio.Task[None]
     """Completes when the cluster has stopped, with a ClusterError if it has crashed."""
     stopping: asyncio.Event
     connections: AsyncExitStack = field(default_factory=AsyncExitStack)

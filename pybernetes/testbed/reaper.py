@@ -24,7 +24,7 @@ def threads(pid: int) -> list[str]:
     """Return the /proc directories of a process's threads; none if it is gone."""
     try:
         return [f"/proc/{pid}/task/{thread_id}" for thread_id in os.listdir(f"/proc/{pid}/task")]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
 
 
@@ -33,7 +33,7 @@ def read(path: str) -> bytes:
     try:
         with open(path, "rb", buffering=0) as file:
             return file.readall()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return b""
 
 
@@ -46,7 +46,7 @@ def send(pid: int, number: int) -> None:
     """Signal a process, or with a negative pid a group, unless it is gone."""
     try:  # noqa: SIM105 (contextlib is slow to import)
         os.kill(pid, number)
-    except (ProcessLookupError, PermissionError):  # macOS refuses a group of zombies
+    except ProcessLookupError, PermissionError:  # macOS refuses a group of zombies
         pass
 
 

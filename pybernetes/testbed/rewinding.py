@@ -87,7 +87,7 @@ class Rewinder:
     @classmethod
     async def of(
         cls, spec: ClusterSpec, components: Components, exit_stack: AsyncExitStack
-    ) -> "Rewinder":
+    ) -> Rewinder:
         """Remember the current state of a settled cluster; `exit_stack` closes the connection."""
         servers = stores.servers(spec)
         channel = await exit_stack.enter_async_context(dial(servers.addresses[0], servers.tls))
@@ -119,7 +119,7 @@ class Rewinder:
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])
                     await self._kv.Txn(batch, timeout=etcd.CALL_S)
                 await self._components.settle(SETTLE_S, ignore_blocked=True)
-        except (grpc.RpcError, ApiError, NotSettledError):  # too large, compacted, busy or crashed
+        except grpc.RpcError, ApiError, NotSettledError:  # too large, compacted, busy or crashed
             return False
         return False
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster.spec import ClusterError
@@ -10,10 +9,8 @@ from pybernetes.machinery.errors import ApiError, Timeout
 
 from .explore.scenario import WEBHOOK_IS_DOWN, ExploreError, Target
 
-T = TypeVar("T")
 
-
-async def write_with_retry(write: Callable[[], Awaitable[T]], target: Target) -> T:
+async def write_with_retry[T](write: Callable[[], Awaitable[T]], target: Target) -> T:
     """Call `write`, and retry it once, as a user would, if a webhook was unreachable.
 
     An injected fault may just have killed the operator. Settling the target waits for its restart.

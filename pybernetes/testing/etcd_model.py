@@ -62,7 +62,7 @@ class World:
         self._history_by_key: dict[bytes, _KeyHistory] = {}
 
     @classmethod
-    def of(cls, events: Mapping[int, Iterable[Event]]) -> "World":
+    def of(cls, events: Mapping[int, Iterable[Event]]) -> World:
         """Build the model from events by revision. Raises Inconsistent for impossible events."""
         world = cls()
         for revision in sorted(events):

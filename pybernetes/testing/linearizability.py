@@ -13,7 +13,7 @@ Linearizability, 2017.
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import Enum
 from math import inf
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -21,15 +21,10 @@ STEPS_MAX = 500_000
 """The default limit: a few seconds of search. Needing more indicates too many unknown outcomes."""
 
 # The types of a state (S), a request (Q) and a response (A).
-S = TypeVar("S", bound=Hashable)
-Q = TypeVar("Q")
-A = TypeVar("A")
-Q_contra = TypeVar("Q_contra", contravariant=True)
-A_contra = TypeVar("A_contra", contravariant=True)
 
 
 @dataclass(frozen=True, slots=True)
-class Operation(Generic[Q, A]):
+class Operation[Q, A]:
     """One client request and its response."""
 
     request: Q
@@ -41,7 +36,7 @@ class Operation(Generic[Q, A]):
     """Infinity if the outcome is unknown."""
 
 
-class Model(Protocol[S, Q_contra, A_contra]):
+class Model[S: Hashable, Q, A](Protocol):
     """The sequential specification of an object. States are immutable values."""
 
     @property
@@ -49,7 +44,7 @@ class Model(Protocol[S, Q_contra, A_contra]):
         """The initial state."""
         ...
 
-    def step(self, state: S, request: Q_contra, response: A_contra | None) -> Iterable[S]:
+    def step(self, state: S, request: Q, response: A | None) -> Iterable[S]:
         """Return the possible states after this request and response.
 
         A response of None matches any response. An empty result means that the step is impossible.
@@ -66,7 +61,7 @@ class Verdict(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[Q, A]):
+class Result[Q, A]:
     """The verdict and its evidence."""
 
     verdict: Verdict
@@ -76,7 +71,7 @@ class Result(Generic[Q, A]):
     steps: int
 
 
-def check(
+def check[Q, A, S: Hashable](
     operations: Iterable[Operation[Q, A]],
     model: Model[S, Q, A],
     *,
@@ -87,7 +82,7 @@ def check(
     return _Search(by_invocation, model, steps_max).run()
 
 
-def partition(
+def partition[Q, A](
     operations: Iterable[Operation[Q, A]], keys: Callable[[Q], Iterable[Hashable]]
 ) -> list[list[Operation[Q, A]]]:
     """Split a history into independent histories, which share no object.
@@ -116,7 +111,7 @@ def partition(
 
 
 @dataclass(slots=True)
-class _Frame(Generic[S]):
+class _Frame[S: Hashable]:
     """One point of the search: the operations linearized so far, and the state after them."""
 
     base: int
@@ -137,7 +132,7 @@ class _Frame(Generic[S]):
         return bool((self.mask >> (index - self.base)) & 1)
 
 
-class _Search(Generic[S, Q, A]):
+class _Search[S: Hashable, Q, A]:
     """A depth-first search; operations are indexed in order of invocation."""
 
     def __init__(

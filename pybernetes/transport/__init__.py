@@ -27,7 +27,7 @@ responding.
 
 from collections.abc import Callable
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from .limits import Limits
 
@@ -41,10 +41,7 @@ _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server
 """The module of each name that is imported on first use: grpc.aio must work without ngh2."""
 
 
-Handler = TypeVar("Handler", bound=Callable[..., Any])
-
-
-def light(handler: Handler) -> Handler:
+def light[Handler: Callable[..., Any]](handler: Handler) -> Handler:
     """Return the handler unchanged. Deprecated: every handler runs in a task of its own."""
     return handler
 

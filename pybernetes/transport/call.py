@@ -49,16 +49,16 @@ class ChannelMethod(Protocol):
     def loop(self) -> asyncio.AbstractEventLoop:
         """The loop the call runs on."""
 
-    def headers(self, connection: ClientConnection, call: "Call") -> list[tuple[bytes, bytes]]:
+    def headers(self, connection: ClientConnection, call: Call) -> list[tuple[bytes, bytes]]:
         """Return the request's headers on this connection."""
 
-    def queue_for_connection(self, call: "Call") -> None:
+    def queue_for_connection(self, call: Call) -> None:
         """Start the call once there is a connection."""
 
-    def remove_from_queue(self, call: "Call") -> None:
+    def remove_from_queue(self, call: Call) -> None:
         """Remove the call from the queue of those waiting for a connection."""
 
-    def run(self, main: Any) -> "asyncio.Task[None]":
+    def run(self, main: Any) -> asyncio.Task[None]:
         """Run a coroutine in a task for the lifetime of the call."""
 
     def format(self, request: Any) -> Any:

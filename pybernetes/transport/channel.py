@@ -10,7 +10,7 @@ connector later calls its `on_connected` or its `on_unavailable`.
 import asyncio
 import ssl
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -32,8 +32,6 @@ from .targets import Targets
 
 CLOSED = "Channel is closed."
 USER_AGENT = b"pybernetes-h2"
-
-AnyCall = TypeVar("AnyCall", bound=Call)
 
 
 class Channel:
@@ -73,7 +71,7 @@ class Channel:
         request_serializer: Any = None,
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
-    ) -> "UnaryUnary":
+    ) -> UnaryUnary:
         """Return a function that calls a method with one request and one response."""
         return UnaryUnary(self, method, request_serializer, response_deserializer)
 
@@ -83,7 +81,7 @@ class Channel:
         request_serializer: Any = None,
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
-    ) -> "UnaryStream":
+    ) -> UnaryStream:
         """Return a function that calls a method with one request and many responses."""
         return UnaryStream(self, method, request_serializer, response_deserializer)
 
@@ -93,7 +91,7 @@ class Channel:
         request_serializer: Any = None,
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
-    ) -> "StreamUnary":
+    ) -> StreamUnary:
         """Return a function that calls a method with many requests and one response."""
         return StreamUnary(self, method, request_serializer, response_deserializer)
 
@@ -103,13 +101,13 @@ class Channel:
         request_serializer: Any = None,
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
-    ) -> "StreamStream":
+    ) -> StreamStream:
         """Return a function that calls a method with many requests and many responses."""
         return StreamStream(self, method, request_serializer, response_deserializer)
 
     # --- lifecycle ---
 
-    async def __aenter__(self) -> "Channel":
+    async def __aenter__(self) -> Channel:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -151,7 +149,7 @@ class Channel:
         """Send new calls to another server, if one responds."""
         self.connector.fail_over()
 
-    def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def run(self, main: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task that sends a call's requests. Closing the channel cancels the task."""
         task = asyncio.get_running_loop().create_task(main)
         self._tasks.add(task)
@@ -234,11 +232,11 @@ class MultiCallable:
     def remove_from_queue(self, call: Call) -> None:
         self.channel.connector.remove_waiter(call)
 
-    def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def run(self, main: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task that sends a call's requests."""
         return self.channel.run(main)
 
-    def start(self, call: AnyCall) -> AnyCall:
+    def start[AnyCall: Call](self, call: AnyCall) -> AnyCall:
         """Begin a call, at once if there is a connection."""
         if call.done():
             return call

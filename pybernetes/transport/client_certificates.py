@@ -52,7 +52,7 @@ class _FinalContext(ssl.SSLContext):
 class _InitialContext(ReloadingContext):
     """The context that a connection starts with."""
 
-    verifier: "ClientCertVerifier"
+    verifier: ClientCertVerifier
 
     def successor(self, ca: bytes) -> ReloadingContext:
         """Return the context that replaces this one when the client CAs have changed."""

@@ -228,7 +228,7 @@ class Connector:
         # Clear this now: a waiter that arrives before the done callback runs needs a new task.
         self._connect_task = None
 
-    def _on_task_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         """Forget a finished task, and raise its exception so that the event loop logs it."""
         if self._connect_task is task:
             self._connect_task = None

@@ -68,7 +68,7 @@ class Context:
             raise asyncio.CancelledError
         return grpc.aio.EOF
 
-    def __aiter__(self) -> "Context":
+    def __aiter__(self) -> Context:
         """Let a streaming handler iterate its requests."""
         return self
 

@@ -93,7 +93,7 @@ class ServerStream(Stream):
     """The peer with the user of this request's token, once that is authenticated."""
 
     def __init__(
-        self, connection: "ServerConnection", stream_id: int, headers: tuple[Any, ...]
+        self, connection: ServerConnection, stream_id: int, headers: tuple[Any, ...]
     ) -> None:
         # This does the work of `Stream.__init__` too, which saves a call per request.
         self._connection: ServerConnection = connection
@@ -110,7 +110,7 @@ class ServerStream(Stream):
         return self.checked_peer or self._connection.peer
 
     @property
-    def connection(self) -> "ServerConnection":
+    def connection(self) -> ServerConnection:
         """The connection of this stream."""
         return self._connection
 
@@ -178,8 +178,8 @@ class ServerConnection(MultiplexedConnection):
         accept: Accept,
         limits: Limits | None = None,
         *,
-        on_opened: Callable[["ServerConnection"], None] | None = None,
-        on_closed: Callable[["ServerConnection"], None] | None = None,
+        on_opened: Callable[[ServerConnection], None] | None = None,
+        on_closed: Callable[[ServerConnection], None] | None = None,
         anonymous: AnonymousConnections | None = None,
     ) -> None:
         super().__init__(limits or Limits())

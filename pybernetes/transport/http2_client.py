@@ -45,7 +45,7 @@ class ClientStream(Stream):
     """One request and its response."""
 
     def __init__(
-        self, connection: "ClientConnection", stream_id: int, handler: ResponseHandler
+        self, connection: ClientConnection, stream_id: int, handler: ResponseHandler
     ) -> None:
         self._connection = connection
         self.engine = connection.engine
@@ -66,10 +66,10 @@ class ClientConnection(MultiplexedConnection):
         self,
         limits: Limits,
         *,
-        on_ready: Callable[["ClientConnection"], None],
-        on_lost: Callable[["ClientConnection"], None],
-        on_goaway: Callable[["ClientConnection"], None],
-        on_silent: Callable[["ClientConnection"], None] = lambda connection: None,
+        on_ready: Callable[[ClientConnection], None],
+        on_lost: Callable[[ClientConnection], None],
+        on_goaway: Callable[[ClientConnection], None],
+        on_silent: Callable[[ClientConnection], None] = lambda connection: None,
     ) -> None:
         """Set the callbacks, each of which gets this connection.
 

@@ -78,7 +78,7 @@ class ReloadingContext(ssl.SSLContext):
 
     bundle: CaBundle | None = None
     _alpn_protocols: tuple[str, ...] = ()
-    _successor: "ReloadingContext | None" = None
+    _successor: ReloadingContext | None = None
 
     def follow(self, pair: KeyPair, *others: ssl.SSLContext) -> None:
         """Load a key pair now and whenever it changes, also into `others`. Raises OSError."""
@@ -117,7 +117,7 @@ class ReloadingContext(ssl.SSLContext):
         """Start a blocking connection with the current context."""
         return ssl.SSLContext.wrap_socket(self._refresh_current_context(), *arguments, **options)
 
-    def successor(self, ca: bytes) -> "ReloadingContext":
+    def successor(self, ca: bytes) -> ReloadingContext:
         """Return a context like this one that trusts other CAs."""
         context = ReloadingContext(self.protocol)
         for name in _COPIED_SETTINGS:
@@ -126,7 +126,7 @@ class ReloadingContext(ssl.SSLContext):
         context.follow(self.pair)
         return context
 
-    def _refresh_current_context(self) -> "ReloadingContext":
+    def _refresh_current_context(self) -> ReloadingContext:
         """Pick up changed files, and return the context for a new connection."""
         if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted_pem:
             self._successor = self.successor(ca)

@@ -208,7 +208,7 @@ class _TlsListener:
             self._handshakes[handshake] = connection
             handshake.add_done_callback(self._on_handshake_done)
 
-    def _on_handshake_done(self, handshake: "asyncio.Task[Any]") -> None:
+    def _on_handshake_done(self, handshake: asyncio.Task[Any]) -> None:
         connection = self._handshakes.pop(handshake)
         self._anonymous.discard(connection)
         if handshake.cancelled():

@@ -23,7 +23,7 @@ class Method:
         "succeeded",
     )
 
-    def __init__(self, name: str, handler: "grpc.RpcMethodHandler[Any, Any]") -> None:
+    def __init__(self, name: str, handler: grpc.RpcMethodHandler[Any, Any]) -> None:
         self.name = name
         self.streams_requests = bool(handler.request_streaming)
         self.streams_responses = bool(handler.response_streaming)
@@ -68,7 +68,7 @@ class Methods:
         self._generic_handlers: list[Any] = []
 
     def add_registered_method_handlers(
-        self, service: str, handlers: Mapping[str, "grpc.RpcMethodHandler[Any, Any]"]
+        self, service: str, handlers: Mapping[str, grpc.RpcMethodHandler[Any, Any]]
     ) -> None:
         """Add the methods of a service."""
         for name, handler in handlers.items():

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Callable
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from .http.reply import Disconnected
 
@@ -57,10 +57,7 @@ class SocketPipe:
         self._sock.shutdown(socket.SHUT_WR)
 
 
-P = TypeVar("P", bound=Pipe)
-
-
-async def relay(left: P, right: P, half_close: Callable[[P], None] | None = None) -> bool:
+async def relay[P: Pipe](left: P, right: P, half_close: Callable[[P], None] | None = None) -> bool:
     """Copy in both directions until one fails or ends; return whether both reached their end.
 
     Without `half_close`, the first EOF stops both directions, and the result is False. With it, an

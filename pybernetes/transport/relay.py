@@ -132,7 +132,7 @@ class Relay:
             await asyncio.wait(self._connecting)
         self._resources.close()
 
-    def opened(self, connection: "RelayedConnection") -> None:
+    def opened(self, connection: RelayedConnection) -> None:
         """Connect a client to the server."""
         self._connections[SCHEME + connection.name] = connection
         self._no_connections.clear()
@@ -140,13 +140,13 @@ class Relay:
         self._connecting.add(task)
         task.add_done_callback(self._connecting.discard)
 
-    def closed(self, connection: "RelayedConnection") -> None:
+    def closed(self, connection: RelayedConnection) -> None:
         """Unregister a client connection."""
         del self._connections[SCHEME + connection.name]
         if not self._connections:
             self._no_connections.set()
 
-    async def _connect(self, connection: "RelayedConnection") -> None:
+    async def _connect(self, connection: RelayedConnection) -> None:
         loop = asyncio.get_running_loop()
         try:
             connected = _connect_unix_socket(own_name=connection.name, server_address=self.address)
@@ -160,7 +160,7 @@ class _RelayEnd(asyncio.Protocol):
     """One of two connections, each of which writes what the other reads, with back pressure."""
 
     transport: asyncio.Transport
-    other: "_RelayEnd | None" = None
+    other: _RelayEnd | None = None
     abort_timer: asyncio.TimerHandle | None = None
 
     def data_received(self, data: bytes) -> None:
@@ -197,7 +197,7 @@ class RelayedConnection(_RelayEnd):
         relay: Relay,
         anonymous: AnonymousConnections,
         *,
-        unregister: "Callable[[RelayedConnection], None]" = lambda connection: None,
+        unregister: Callable[[RelayedConnection], None] = lambda connection: None,
         is_trusted: bool = False,
     ) -> None:
         """`anonymous` limits the listener's unauthenticated connections, by closing the oldest.

@@ -82,7 +82,7 @@ class Server:
         self.methods.add_generic_rpc_handlers(generic_rpc_handlers)
 
     def add_registered_method_handlers(
-        self, service_name: str, method_handlers: Mapping[str, "grpc.RpcMethodHandler[Any, Any]"]
+        self, service_name: str, method_handlers: Mapping[str, grpc.RpcMethodHandler[Any, Any]]
     ) -> None:
         """Add the methods of a service."""
         self.methods.add_registered_method_handlers(service_name, method_handlers)
@@ -210,14 +210,14 @@ class Server:
             return ServerCall(stream, method, self)
         return CLOSED_HANDLER  # the request was rejected above, so nothing is left to handle
 
-    def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def run(self, main: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a call as a task that `stop` waits for."""
         task = asyncio.get_running_loop().create_task(main)
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
         return task
 
-    def _on_task_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and task.exception() is not None:
             log.error("call failed unexpectedly", exc_info=task.exception())

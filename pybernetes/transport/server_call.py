@@ -29,7 +29,7 @@ class CallServer(Protocol):
     def failure(self, error: Exception, method: str) -> tuple[grpc.StatusCode, str, Any]:
         """Return the status, details and trailing metadata of a handler's exception."""
 
-    def run(self, main: Any) -> "asyncio.Task[None]":
+    def run(self, main: Any) -> asyncio.Task[None]:
         """Run a coroutine as a task that the server waits for."""
 
 

@@ -73,7 +73,7 @@ class ManyResponses(Call):
         if self._stream is not None:
             self._stream.consumed(size)
 
-    def __aiter__(self) -> "ManyResponses":
+    def __aiter__(self) -> ManyResponses:
         """Iterate the responses."""
         return self
 
@@ -106,7 +106,7 @@ class ManyRequests(Call):
                 for request in requests:
                     await self._send_request(request)
             await self.done_writing()
-        except (asyncio.InvalidStateError, grpc.RpcError):
+        except asyncio.InvalidStateError, grpc.RpcError:
             return  # the call has finished and reports its own status
         except Exception as error:
             self.fail(RpcStatus(grpc.StatusCode.UNKNOWN, f"requests failed: {error!r}"))

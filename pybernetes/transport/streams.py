@@ -31,7 +31,7 @@ class Stream:
     _queued_estimate = 0
     """An upper bound of the queued bytes, so that the engine is asked only when it matters."""
 
-    def __init__(self, connection: "MultiplexedConnection", stream_id: int) -> None:
+    def __init__(self, connection: MultiplexedConnection, stream_id: int) -> None:
         self._connection = connection
         self.engine = connection.engine
         self.stream_id = stream_id

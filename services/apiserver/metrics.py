@@ -105,7 +105,7 @@ class ApiServerMetrics:
             [(build_values, 1)],
         )
 
-    def _apiservice_unavailability(self) -> "Iterator[tuple[tuple[str], int]]":
+    def _apiservice_unavailability(self) -> Iterator[tuple[tuple[str], int]]:
         """Yield each APIService's name, with 1 if it is unavailable."""
         entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         for entry in entries:

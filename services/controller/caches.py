@@ -27,7 +27,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.api.meta_v1 import LabelSelector, ObjectMeta
 from pybernetes.api.networking_v1 import IPAddress, ServiceCIDR
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.client.kinds import Kind, T
+from pybernetes.client.kinds import Kind
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Resource
 
@@ -73,7 +73,9 @@ class Caches:
         self.leases = self.of(Lease, namespace=NODE_LEASES)
         self._add_indexes()
 
-    def of(self, kind: type[T], *, field_selector: str = "", namespace: str = "") -> Informer[T]:
+    def of[T: Kind](
+        self, kind: type[T], *, field_selector: str = "", namespace: str = ""
+    ) -> Informer[T]:
         """Return the informer for a kind, and register it for `find`.
 
         If a kind has several informers, `find` returns the unfiltered one, or else the first.
@@ -158,7 +160,7 @@ def label_keys(obj: Object) -> Iterator[str]:
         yield f"{namespace}/{label}={value}"
 
 
-def candidates(
+def candidates[T: Kind](
     children: Informer[T], owner: Object, selector: LabelSelector | None
 ) -> tuple[T, ...]:
     """Return the objects that `owner` controls and the orphans that it might adopt.
@@ -169,12 +171,12 @@ def candidates(
     return (*controlled(children, owner), *orphans)
 
 
-def controlled(children: Informer[T], owner: Object, index: str = "controller") -> list[T]:
+def controlled[T: Kind](children: Informer[T], owner: Object, index: str = "controller") -> list[T]:
     """Return the objects that `owner` controls, from an index by `controller_keys`."""
     return children.by_index(index, f"{owner.metadata.namespace}/{owner.metadata.uid}")
 
 
-def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:
+def owners_of[T: Kind](owners: Informer[T], obj: Object) -> Iterator[T]:
     """Yield the controller of `obj`; for an orphan, all owners whose selector may match.
 
     Kubernetes: `resolveControllerRef`, `getDeploymentsForReplicaSet`, `getStatefulSetsForPod`.

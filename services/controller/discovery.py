@@ -69,7 +69,7 @@ class DiscoveredResources:
         self._is_stale = False  # reset before the request: a CRD may change while it is in flight
         try:
             response = await self._client.api_resources()
-        except (errors.ApiError, asyncio.CancelledError):
+        except errors.ApiError, asyncio.CancelledError:
             self._is_stale = True
             raise
         self._resources = resources = {

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from datetime import datetime
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind
@@ -27,11 +27,6 @@ from pybernetes.primitives.dataclass import dataclass
 from .core.actions import Action, RecheckAt, written_kinds
 from .perform import RecordWrite
 from .uncertain_writes import UncertainWrites, is_outcome_unknown
-
-K = TypeVar("K", bound=Hashable)
-"""The type of a controller's queue keys."""
-S = TypeVar("S")
-"""The type of the state that a controller observes for one key."""
 
 UNSETTLED_RECHECK_S = 1.0
 """The requeue delay for a key that is not settled. The write's watch event requeues it sooner."""
@@ -80,9 +75,10 @@ class Perform(Protocol):
         ...
 
 
-class Controller(Generic[K, S]):
+class Controller[K: Hashable, S]:
     """Runs observe, reconcile and perform for each queued key.
 
+    `K` is the type of the keys, and `S` that of the state that is observed for one key.
     The queue gives a key to one worker at a time, however many changes arrive meanwhile.
     """
 

@@ -10,14 +10,11 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from http import HTTPStatus
-from typing import Generic, TypeVar
 
 from pybernetes.client.writes import Cache
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass
-
-K = TypeVar("K", bound=Hashable)
 
 BOOKMARK_RETRY_S = 1.0
 """How soon a bookmark is requested again.
@@ -43,7 +40,7 @@ class _Write:
         return all(cache.is_dropped or cache.revision >= self.revision for cache in self.caches)
 
 
-class UncertainWrites(Generic[K]):
+class UncertainWrites[K: Hashable]:
     """The keys whose last reconcile ended in a write with an unknown outcome."""
 
     def __init__(self, request_progress: Callable[[], Awaitable[str]], clock: Clock) -> None:

@@ -8,7 +8,7 @@ runtime.
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 import grpc
 
@@ -18,7 +18,6 @@ from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.tasks import leaves
 
-T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
 
 BUGS: Final = (*run.BUGS, ArithmeticError, ValueError)
@@ -111,7 +110,7 @@ def raise_as(error_of: Callable[[str], Exception]) -> Callable[[str], None]:
     return on_error
 
 
-async def run_with_retries(
+async def run_with_retries[T](
     what: str,
     work: Callable[[], Awaitable[T]],
     on_error: Callable[[str], object] = lambda _text: None,

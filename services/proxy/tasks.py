@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from pybernetes.client.informer import Informer
-from pybernetes.client.kinds import T
+from pybernetes.client.kinds import Kind
 
 
 class Writers:
@@ -28,7 +28,7 @@ class Writers:
             task.cancel()
 
 
-async def first_object(*informers: Informer[T]) -> None:
+async def first_object[T: Kind](*informers: Informer[T]) -> None:
     """Return once one of the collections has an object."""
     appeared = asyncio.Event()
     for informer in informers:

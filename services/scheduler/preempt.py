@@ -95,7 +95,7 @@ class Evictor:
             return False
         try:
             await self._client.delete(Pod, meta.name, meta.namespace, uid=meta.uid)
-        except (errors.NotFound, errors.Conflict):
+        except errors.NotFound, errors.Conflict:
             return True  # already deleted
         except errors.ApiError as error:
             log.warning("victim not deleted", pod=meta.name, message=error.message)
@@ -121,7 +121,7 @@ class Evictor:
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
-        except (errors.NotFound, errors.Conflict):
+        except errors.NotFound, errors.Conflict:
             log.debug("pod changed before its status was set", pod=meta.name)
         except errors.ApiError as error:
             log.warning("status not set", pod=meta.name, message=error.message)

@@ -18,7 +18,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import orjson
 import uvloop
@@ -41,9 +41,6 @@ LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 AS_TABLE = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io\r\n"
 PATCHERS = 16
 PHASES = {"ready", "create", "patch", "get", "cached", "list", "watch", "memory"}
-
-T = TypeVar("T")
-P = TypeVar("P", bound=asyncio.Protocol)
 
 
 def pod(name: str) -> dict[str, Any]:
@@ -218,7 +215,7 @@ class Result:
         )
 
 
-def for_seconds(seconds: float, requests: Iterable[T]) -> Iterator[T]:
+def for_seconds[T](seconds: float, requests: Iterable[T]) -> Iterator[T]:
     """Yield requests for `seconds`, counted from the first one."""
     deadline = time.perf_counter() + seconds
     for each in requests:
@@ -236,7 +233,7 @@ class Bench:
         running = self.server._running
         return running["apiserver"].pid, running["store"].pid
 
-    async def connect(self, protocol: P) -> P:
+    async def connect[P: asyncio.Protocol](self, protocol: P) -> P:
         await asyncio.get_running_loop().create_connection(
             lambda: protocol, "127.0.0.1", self.server.port, ssl=self.context
         )

@@ -81,7 +81,7 @@ def prepare(directory: Path) -> None:
     (directory / "image.tar").write_bytes(layer(*(Entry(*each) for each in files.items())))
 
 
-def start_docker(machine: Machine, store: str) -> "subprocess.Popen[str]":
+def start_docker(machine: Machine, store: str) -> subprocess.Popen[str]:
     """The store `overlay2` builds faster, and `containerd` saves an image faster."""
     machine.env["DOCKER_HOST"] = "unix:///run/docker.sock"
     daemon = machine.start(

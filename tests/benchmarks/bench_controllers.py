@@ -42,7 +42,7 @@ from controller_load import (
 from pybernetes.api.apps_v1 import ReplicaSet, StatefulSet
 from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.api.core_v1 import PersistentVolumeClaim
-from pybernetes.client.kinds import Kind, T
+from pybernetes.client.kinds import Kind
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
 from tests.benchmarks.results import record, version
@@ -63,7 +63,7 @@ IDLE_S = 10.0
 SELECTOR = {"matchLabels": {"app": "bench"}}
 
 
-async def create_and_wait(
+async def create_and_wait[T: Kind](
     env: BenchEnv, kind: type[T], tree: Json, done: Callable[[T], object]
 ) -> tuple[float, T]:
     """Create an object; return the seconds until `done` holds, and the object at that time."""

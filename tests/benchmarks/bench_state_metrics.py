@@ -75,7 +75,7 @@ def scrape(url: str) -> tuple[int, int]:
             time.sleep(0.5)
 
 
-async def longest_turn_s(scraping: "asyncio.Future[tuple[int, int]]") -> float:
+async def longest_turn_s(scraping: asyncio.Future[tuple[int, int]]) -> float:
     """Return the most CPU time that one iteration of the event loop took."""
     longest_s = 0.0
     while not scraping.done():

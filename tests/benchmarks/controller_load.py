@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod
-from pybernetes.client.kinds import T
+from pybernetes.client.kinds import Kind
 from pybernetes.client.objects import Event, ObjectsClient
 from pybernetes.client.settle import components
 from pybernetes.component.rpc.channel import dial
@@ -40,7 +40,7 @@ class BenchEnv:
         await run_concurrently(self.client.create(kind, tree, NAMESPACE) for tree in trees)
 
     @asynccontextmanager
-    async def events(self, kind: type[T]) -> AsyncIterator[AsyncIterator[Event[T]]]:
+    async def events[T: Kind](self, kind: type[T]) -> AsyncIterator[AsyncIterator[Event[T]]]:
         """Watch all objects of a kind, starting now."""
         since = (await self.client.list(kind, NAMESPACE)).resource_version
         stream = self.client.watch(kind, NAMESPACE, resource_version=since)

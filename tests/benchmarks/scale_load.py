@@ -35,11 +35,11 @@ class CpuUsage:
     seconds: dict[str, float]
 
     @classmethod
-    def now(cls, cluster: LocalCluster) -> "CpuUsage":
+    def now(cls, cluster: LocalCluster) -> CpuUsage:
         """Take a snapshot."""
         return cls({name: cpu_s(each["pid"]) for name, each in cluster.processes().items()})
 
-    def since(self, before: "CpuUsage", *, each: float) -> str:
+    def since(self, before: CpuUsage, *, each: float) -> str:
         """Format the CPU milliseconds used since `before`, divided by `each`, largest first."""
         spent = {
             name: (now_s - before.seconds.get(name, 0)) / each * 1e3

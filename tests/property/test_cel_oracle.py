@@ -177,7 +177,7 @@ def test_random_expressions_match_the_reference_implementation(block: int) -> No
             expected_value = "error"
         try:
             actual = to_oracle_value(environment.compile(text).evaluate(values, 10_000_000)[0])
-        except (CompileError, EvaluationError, CostExceeded):
+        except CompileError, EvaluationError, CostExceeded:
             actual = "error"
         assert (type(actual), actual) == (type(expected_value), expected_value), text
         compared += actual != "error"

@@ -229,7 +229,7 @@ async def wait_for_call(call: Any) -> None:
         else:
             async for _ in call:
                 pass
-    except (grpc.aio.AioRpcError, asyncio.CancelledError):
+    except grpc.aio.AioRpcError, asyncio.CancelledError:
         return
 
 

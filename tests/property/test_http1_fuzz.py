@@ -135,7 +135,7 @@ class Owner:
     def register_http1(self, connection: Http1Connection) -> None:
         """Do nothing: the test checks the timeouts itself."""
 
-    def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
+    def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         return self._tasks.create_task(coroutine)
 
     def unregister_http1(self, connection: Http1Connection) -> None:

@@ -75,7 +75,7 @@ class ApiServerProcess:
         self.tokens = self.directory / "tokens.csv"
         self.tokens.write_text(f'{BOB_TOKEN},bob,uid-1,"dev,ops"\n')
 
-    def new_replica(self) -> "ApiServerProcess":
+    def new_replica(self) -> ApiServerProcess:
         """Return another API server, not started, over the same store."""
         directory = self.directory / "beside"
         directory.mkdir()

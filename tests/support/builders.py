@@ -65,7 +65,8 @@ def node_tree(
 
 def pod(name: str = "web", **fields: Any) -> Pod:
     """Return `pod_tree` as its typed view; its uid is its name unless given."""
-    return msgspec.convert(pod_tree(name, **({"uid": name} | fields)), Pod)
+    fields.setdefault("uid", name)
+    return msgspec.convert(pod_tree(name, **fields), Pod)
 
 
 def node(name: str = "node-1", **fields: Any) -> Node:

@@ -25,7 +25,7 @@ WAIT_S = 45.0
 class Console:
     """A running `pybernetes console`."""
 
-    def __init__(self, process: "subprocess.Popen[str]", link: str) -> None:
+    def __init__(self, process: subprocess.Popen[str], link: str) -> None:
         self.process = process
         self.link = link
         self.origin, _, code = link.partition("/#login=")
@@ -33,7 +33,7 @@ class Console:
         """The login message; the first `page` replaces the code with the session token."""
 
     @asynccontextmanager
-    async def page(self) -> AsyncIterator["Page"]:
+    async def page(self) -> AsyncIterator[Page]:
         """Yield a logged-in page."""
         async with (
             aiohttp.ClientSession() as http,
@@ -92,7 +92,7 @@ class Page:
         self._ids = itertools.count(1)
         self._unread: defaultdict[int | None, list[Json]] = defaultdict(list)
 
-    async def open(self, view: str, /, **params: Any) -> "Channel":
+    async def open(self, view: str, /, **params: Any) -> Channel:
         """Open a view or start a call."""
         id = next(self._ids)
         await self.ws.send_json({"id": id, "open": view, "params": params})

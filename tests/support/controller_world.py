@@ -87,7 +87,7 @@ class View:
 class Caches(View):
     """A stale view, in which each kind may be at a different revision."""
 
-    def __init__(self, world: "World", min_revisions: dict[str, int], lags: Iterator[int]) -> None:
+    def __init__(self, world: World, min_revisions: dict[str, int], lags: Iterator[int]) -> None:
         self.now = world.now
         self.is_stale = False
         self._world = world
@@ -142,7 +142,7 @@ def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
     return replicaset.reconcile(replicaset.Observed(rs, candidates, (), view.now))
 
 
-def ready_nodes(world: "World") -> int:
+def ready_nodes(world: World) -> int:
     """Make pods ready and finish terminating ones; the image `broken` never becomes ready."""
     changed = 0
     for pod in world.all(Pod):
@@ -159,7 +159,7 @@ class World(View):
     """The authoritative cluster state and the controllers that act on it."""
 
     loops: tuple[Loop, ...]
-    nodes: Callable[["World"], int] = ready_nodes
+    nodes: Callable[[World], int] = ready_nodes
     """Simulates one step of the nodes; returns the number of changes."""
     objects: dict[ObjectKey, Json] = field(default_factory=dict)
     now: datetime = datetime(2026, 1, 1, tzinfo=UTC)

@@ -16,12 +16,9 @@ from collections.abc import Callable
 from dataclasses import field
 from io import BytesIO
 from pathlib import Path
-from typing import TypeVar
 
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.disk_thread import SimThread
-
-T = TypeVar("T")
 
 SECTOR_BYTES = 512
 """The unit of atomic writes."""
@@ -123,14 +120,14 @@ class Medium:
     _names: dict[Path, _Inode] = field(default_factory=dict)
     _durable_names: dict[Path, _Inode] = field(default_factory=dict)
     _changes: list[_Change] = field(default_factory=list)
-    _mounted: "SimDisk | None" = None
+    _mounted: SimDisk | None = None
 
     @property
-    def mounted(self) -> "SimDisk | None":
+    def mounted(self) -> SimDisk | None:
         """The disk of the current or most recent process."""
         return self._mounted
 
-    def mount(self) -> "SimDisk":
+    def mount(self) -> SimDisk:
         """Return the disk of a new process."""
         assert self._mounted is None or not self._mounted.is_on, "in use"
         self._mounted = SimDisk(self)
@@ -151,7 +148,7 @@ class Medium:
             inode.crash(self.rng)
         self._names = dict(self._durable_names)
 
-    def worst_case(self) -> "Medium":
+    def worst_case(self) -> Medium:
         """Return a copy in the state after a power loss that drops all unsynced data."""
         copy = Medium(random.Random(0))
         for path, inode in self._durable_names.items():
@@ -228,7 +225,7 @@ class Medium:
 class SimFile:
     """A file open for writing."""
 
-    def __init__(self, disk: "SimDisk", inode: _Inode) -> None:
+    def __init__(self, disk: SimDisk, inode: _Inode) -> None:
         self._disk = disk
         self._inode = inode
         self._end = len(inode.data)
@@ -376,7 +373,7 @@ class SimDisk:
         self.begin()
         self.medium.sync_names(directory)
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Run a job on a new thread, unordered with other jobs."""
         return self.thread("").run(work, *args)
 

@@ -3,9 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class SimThread:
@@ -24,7 +22,7 @@ class SimThread:
         """Whether no job is queued."""
         return not self._jobs
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Queue a job and return its future."""
         done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._jobs.append(_Job(work, args, done))
@@ -32,7 +30,7 @@ class SimThread:
             self._start()
         return done
 
-    def wait(self, work: Callable[..., T], *args: object) -> T:
+    def wait[T](self, work: Callable[..., T], *args: object) -> T:
         """Run a job after the queued ones, blocking the event loop."""
         for job in self._jobs:
             job.do()
@@ -41,7 +39,7 @@ class SimThread:
     latency_s = 1.0
     """Disables inline I/O, because faults are injected into jobs on the thread."""
 
-    def run_inline(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline[T](self, work: Callable[..., T], *args: object) -> T:
         """Run a job immediately, on the event loop."""
         return work(*args)
 

@@ -43,7 +43,7 @@ VOLATILE = {
 class Background:
     """An etcdctl running in the background, whose output becomes part of the transcript."""
 
-    def __init__(self, transcript: "Transcript", process: subprocess.Popen[str]) -> None:
+    def __init__(self, transcript: Transcript, process: subprocess.Popen[str]) -> None:
         self._transcript = transcript
         self._process = process
         self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()

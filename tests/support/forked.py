@@ -170,7 +170,7 @@ def run(
     env: Mapping[str, str] | None = None,
     timeout_s: float,
     like: Path = THIS_THREAD,
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run `pybernetes`, and capture its output. Raises AssertionError on timeout."""
     with ExitStack() as stack:
         source, *outputs = (stack.enter_context(TemporaryFile("a+")) for _ in range(STREAMS))

@@ -6,6 +6,7 @@ import random
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
@@ -246,7 +247,7 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
                     slices = informers.of(EndpointSlice)
                     informers.start()
                     await slices.synced.wait()
-                    gateway_limits = GatewayLimits(**{"sweep_s": 0.02} | limits)
+                    gateway_limits = replace(GatewayLimits(sweep_s=0.02), **limits)
                     ready.set_result(Lab(objects, slices, tasks, gateway_limits))
                     try:
                         await stop.wait()

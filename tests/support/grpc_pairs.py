@@ -71,7 +71,7 @@ class Pairing:
     @asynccontextmanager
     async def serving(
         self,
-        handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register",
+        handlers: Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register,
         *,
         port: int = 0,
         tls: TlsFiles | None = None,
@@ -120,7 +120,7 @@ class Pairing:
         tls: TlsFiles | None = None,
         server_name: str | None = None,
         send_max: int = (1 << 31) - 1,
-    ) -> AsyncIterator["grpc.aio.Channel"]:
+    ) -> AsyncIterator[grpc.aio.Channel]:
         """Open a channel for the duration of the context."""
         channel: Any = (
             self._new_grpcio_channel(address, tls, server_name, send_max)
@@ -139,7 +139,7 @@ class Pairing:
 
     def _new_grpcio_channel(
         self, address: str, tls: TlsFiles | None, server_name: str | None, send_max: int
-    ) -> "grpc.aio.Channel":
+    ) -> grpc.aio.Channel:
         options: list[tuple[str, Any]] = [
             ("grpc.use_local_subchannel_pool", 1),
             ("grpc.enable_http_proxy", 0),
@@ -156,8 +156,8 @@ class Pairing:
 
     @asynccontextmanager
     async def connected(
-        self, handlers: "Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register", **options: Any
-    ) -> AsyncIterator["grpc.aio.Channel"]:
+        self, handlers: Mapping[str, grpc.RpcMethodHandler[Any, Any]] | Register, **options: Any
+    ) -> AsyncIterator[grpc.aio.Channel]:
         """Run a server and yield a channel to it."""
         async with (
             self.serving(handlers, **options) as serving,

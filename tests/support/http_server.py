@@ -10,7 +10,7 @@ from typing import Self
 class HttpServer:
     """Serves on a local port as a context manager. Handlers access it as `owner`."""
 
-    def __init__(self, handler: "type[Handler]", tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, handler: type[Handler], tls: ssl.SSLContext | None = None) -> None:
         bound_handler = type("Handler", (handler,), {"owner": self})
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), bound_handler)
         if tls is not None:
@@ -48,7 +48,7 @@ class Handler(BaseHTTPRequestHandler):
         """Serve a connection."""
         try:
             super().handle()
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             self.close_connection = True
 
     def log_message(self, format: str, *args: object) -> None:

@@ -160,7 +160,7 @@ class LocalCluster:
         os.kill(pid, number)
         return pid
 
-    def watch(self, *arguments: str) -> "Lines":
+    def watch(self, *arguments: str) -> Lines:
         """Run kubectl in the background and read its lines (`get -w`, `logs -f`)."""
         return Lines(["kubectl", *arguments], self.environment)
 
@@ -179,7 +179,7 @@ class Lines:
     def __init__(self, command: Sequence[str], env: dict[str, str]) -> None:
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env)
 
-    def __enter__(self) -> "Lines":
+    def __enter__(self) -> Lines:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -205,7 +205,7 @@ def attempt(
     env: dict[str, str] | None = None,
     timeout_s: float = COMMAND_TIMEOUT_S,
     prefix: Sequence[str] = (),
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run a command, and capture its output. For `prefix`, see `forked.model`.
 
     Progress reports are left out, because they depend on the machine's load.

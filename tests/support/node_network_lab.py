@@ -174,7 +174,7 @@ class Lab:
         def servers() -> list[str]:
             try:
                 return self.servers("host-1", *targets)
-            except (CommandError, ApiError):  # the pod or its agent is restarting
+            except CommandError, ApiError:  # the pod or its agent is restarting
                 return []
 
         until(servers, ["node-2", "web-2", "web-2"])

@@ -41,7 +41,7 @@ class ObjectRef:
     name: str = ""
     version: str = "v1"
 
-    def covers(self, other: "ObjectRef") -> bool:
+    def covers(self, other: ObjectRef) -> bool:
         """Whether `other` is an object of this collection."""
         return (
             self.group == other.group

@@ -15,7 +15,7 @@ from typing import Any, Self
 import msgspec
 import orjson
 
-from pybernetes.client.kinds import Kind, T
+from pybernetes.client.kinds import Kind
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.ids import Ids, SequentialIds
 from pybernetes.component.rpc.server import RpcServer
@@ -109,12 +109,12 @@ class FakeObjects:
             head | tree | {"metadata": meta},
         )
 
-    def get(self, kind: type[T], name: str, namespace: str = "") -> T:
+    def get[T: Kind](self, kind: type[T], name: str, namespace: str = "") -> T:
         """Return the current state of an object. Raises NotFound."""
         target = ObjectRef(kind.resource.group, kind.resource.plural, namespace, name)
         return msgspec.convert(self.store.get(target), kind)
 
-    def list(self, kind: type[T], namespace: str = "") -> list[T]:
+    def list[T: Kind](self, kind: type[T], namespace: str = "") -> list[T]:
         """Return the current objects of a kind."""
         target = ObjectRef(kind.resource.group, kind.resource.plural, namespace)
         return [msgspec.convert(tree, kind) for tree in self.store.list(target, Selection())]

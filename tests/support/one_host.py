@@ -30,7 +30,7 @@ class OneHostLoop(TcpLoop):
         ssl: None = None,
         start_serving: bool = True,
         **options: object,
-    ) -> "Server":
+    ) -> Server:
         """Bind a simulated port; socket options are ignored."""
         assert ssl is None, "TLS is not simulated"
         if port == 0:
@@ -63,7 +63,7 @@ class Server:
         self._listener: Listener | None = None
 
     @property
-    def sockets(self) -> tuple["Server"]:
+    def sockets(self) -> tuple[Server]:
         """The server itself, acting as its only socket for `getsockname`."""
         return (self,)
 
@@ -84,7 +84,7 @@ class Server:
     async def wait_closed(self) -> None:
         """Return immediately, because closing is synchronous."""
 
-    async def __aenter__(self) -> "Server":
+    async def __aenter__(self) -> Server:
         return self
 
     async def __aexit__(self, *_: Any) -> None:

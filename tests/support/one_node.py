@@ -143,7 +143,7 @@ def _processes(settings: Config) -> Iterator[str]:
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             cmdline = path.read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         # the agent's helper, which lives as long as the agent
         is_server = b"\0%s\0" % SERVE.encode() in cmdline

@@ -99,7 +99,7 @@ def closed_parent(path: Path) -> Path | None:
 
 def run_as_user(
     command: Sequence[str], env: Mapping[str, str], *, is_quiet: bool = False
-) -> "subprocess.CompletedProcess[bytes]":
+) -> subprocess.CompletedProcess[bytes]:
     """Run a command in the user's checkout. `is_quiet` discards its stdout."""
     return subprocess.run(
         command,

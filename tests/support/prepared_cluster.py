@@ -55,7 +55,7 @@ def write_images(directory: Path) -> list[Path]:
 
 
 @contextmanager
-def started(user: RootlessUser, name: str, *flags: str) -> Iterator["PreparedCluster"]:
+def started(user: RootlessUser, name: str, *flags: str) -> Iterator[PreparedCluster]:
     """Run `pybernetes up` with these flags, and purge the cluster afterwards."""
     try:
         output = user.run("up", f"--name={name}", f"--owner={os.getpid()}", *flags)

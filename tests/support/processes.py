@@ -11,11 +11,9 @@ import heapq
 from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from .loop import SimLoop
-
-T = TypeVar("T")
 
 LATE_S = 1e-6
 """Added to timers so that rounding never makes them fire early."""
@@ -23,13 +21,13 @@ LATE_S = 1e-6
 _EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 
 _NO_PROCESS = Context()
-_current: "ContextVar[Process | None]" = ContextVar("process", default=None)
+_current: ContextVar[Process | None] = ContextVar("process", default=None)
 
 
 class Process:
     """A simulated process, which also implements Clock."""
 
-    def __init__(self, loop: "ProcessLoop", host: str, *, started_s: float = 0.0) -> None:
+    def __init__(self, loop: ProcessLoop, host: str, *, started_s: float = 0.0) -> None:
         self.host = host
         self.is_frozen = False
         self.has_exited = False
@@ -63,7 +61,7 @@ class Process:
 
     # Lifecycle.
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task in this process."""
         assert not self.has_exited
         return self._loop.create_task(work, context=self.context.copy())
@@ -187,7 +185,7 @@ class ProcessLoop(SimLoop):
         now_s = self.now_s() if process is None else process.monotonic_s()
         return self.call_at(now_s + delay, callback, *args, context=context)
 
-    def create_task(  # type: ignore[override]
+    def create_task[T](  # type: ignore[override]
         self,
         coro: Coroutine[Any, Any, T],
         *,

@@ -100,7 +100,7 @@ def shorten(directory: Path) -> None:
 
 @contextmanager
 def running_prometheus(
-    output: str, log: Path, start: Callable[..., "subprocess.Popen[Any]"] | None = None
+    output: str, log: Path, start: Callable[..., subprocess.Popen[Any]] | None = None
 ) -> Iterator[Prometheus]:
     """Run the command that `pybernetes monitoring` has printed; `start` replaces Popen."""
     require("prometheus")

@@ -27,14 +27,14 @@ class Relay:
         loop = asyncio.get_running_loop()
         self._listener = await loop.create_server(lambda: _Side(self), "127.0.0.1", 0)
 
-    def connect_upstream(self, side: "_Side") -> None:
+    def connect_upstream(self, side: _Side) -> None:
         """Open the upstream connection for an accepted client."""
         self.connections += 1
         task = asyncio.get_running_loop().create_task(self._connect_upstream(side))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _connect_upstream(self, side: "_Side") -> None:
+    async def _connect_upstream(self, side: _Side) -> None:
         loop = asyncio.get_running_loop()
         try:
             await loop.create_connection(lambda: _Side(self, side), *self._target)
@@ -72,7 +72,7 @@ class _Side(asyncio.Protocol):
 
     transport: asyncio.Transport
 
-    def __init__(self, relay: Relay, other: "_Side | None" = None) -> None:
+    def __init__(self, relay: Relay, other: _Side | None = None) -> None:
         self._relay = relay
         self._other = other
         self._early: list[bytes] = []

@@ -145,7 +145,7 @@ class Bench:
         async with asyncio.timeout(WITHIN_S), aclosing(self._lines(name)) as lines:
             return [line.text.decode().rstrip("\n") async for line in lines]
 
-    def _lines(self, name: str | None) -> AsyncGenerator[LogLine, None]:
+    def _lines(self, name: str | None) -> AsyncGenerator[LogLine]:
         return self.runtime.logs(self.uid, name or "main", self._attempts, follow=True)
 
     async def _start_script(self, script: str, more: dict[str, Any]) -> None:

@@ -99,7 +99,8 @@ def webhook(client_config: Json) -> Json:
 
 def _database() -> Json:
     mounts = {"volumeMounts": [{"name": "data", "mountPath": "/mnt"}]}
-    database = _workload("orders-db", mounts) | {"kind": "StatefulSet"}
+    database = _workload("orders-db", mounts)
+    database["kind"] = "StatefulSet"
     pvc_spec = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": "fast-ssd",

@@ -79,7 +79,7 @@ class Tcp:
         for end in self._forget(host):
             end.outgoing.put(_EOF)
 
-    def _forget(self, host: str) -> list["SimTransport"]:
+    def _forget(self, host: str) -> list[SimTransport]:
         self._listeners = {
             address: listener for address, listener in self._listeners.items() if address[0] != host
         }
@@ -88,7 +88,7 @@ class Tcp:
             end.is_dead = True
         return ends
 
-    def _resume(self, pipes: list["_Pipe"], since_s: float) -> None:
+    def _resume(self, pipes: list[_Pipe], since_s: float) -> None:
         lasted_s = self.loop.now_s() - since_s
         for pipe in pipes:
             pipe.pump_after(self.rng.uniform(0, lasted_s * RETRANSMIT_SHARE))
@@ -101,7 +101,7 @@ class Tcp:
         host: str,
         port: int,
         process: Process | None,
-    ) -> tuple["SimTransport", asyncio.BaseProtocol]:
+    ) -> tuple[SimTransport, asyncio.BaseProtocol]:
         """Connect a process.
 
         Raises OSError without a listener; hangs if the host is unreachable.
@@ -128,7 +128,7 @@ class Tcp:
         host: str,
         port: int,
         process: Process | None,
-    ) -> "Listener":
+    ) -> Listener:
         """Accept connections for a process."""
         assert process is not None, "who listens?"
         if (host, port) in self._listeners:
@@ -156,11 +156,11 @@ class Tcp:
         """Return a random packet latency."""
         return self.rng.expovariate(1 / DELAY_S) * self._slowness.get((source, target), 1.0)
 
-    def add(self, pipe: "_Pipe") -> None:
+    def add(self, pipe: _Pipe) -> None:
         """Register a pipe."""
         self._pipes[pipe] = None
 
-    def remove(self, pipe: "_Pipe") -> None:
+    def remove(self, pipe: _Pipe) -> None:
         """Unregister a pipe."""
         self._pipes.pop(pipe, None)
 
@@ -189,7 +189,7 @@ class Listener:
 class _Pipe:
     """One direction of a connection: an ordered queue of in-flight data."""
 
-    def __init__(self, tcp: Tcp, sender: "SimTransport", receiver: "SimTransport") -> None:
+    def __init__(self, tcp: Tcp, sender: SimTransport, receiver: SimTransport) -> None:
         self.source = sender.process.host
         self.target = receiver.process.host
         self.receiver = receiver
@@ -274,7 +274,7 @@ class SimTransport(asyncio.Transport):
         self._is_full = False
         self._peer: SimTransport
 
-    def join(self, peer: "SimTransport") -> None:
+    def join(self, peer: SimTransport) -> None:
         """Pair this transport with its peer."""
         self._peer = peer
         self._names["peername"] = (peer.process.host, 0)

@@ -30,7 +30,7 @@ class Traffic:
         self.responses: Counter[str] = Counter()
         self.failures: list[str] = []
 
-    def __enter__(self) -> "Traffic":
+    def __enter__(self) -> Traffic:
         for thread in self._threads:
             thread.start()
         return self

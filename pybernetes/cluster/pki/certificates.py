@@ -227,7 +227,7 @@ def valid_between(spec: ClusterSpec) -> tuple[float, float]:
 def _last_check(spec: ClusterSpec) -> dict[str, Any]:
     try:
         return dict(orjson.loads((spec.pki / CHECK_FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
 

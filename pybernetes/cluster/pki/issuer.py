@@ -235,7 +235,7 @@ def is_issued_by(certificate: Path, ca: Path) -> bool:
             x509.load_pem_x509_certificate(path.read_bytes()) for path in (certificate, ca)
         )
         leaf.verify_directly_issued_by(issuer)
-    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+    except FileNotFoundError, ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -269,7 +269,7 @@ def _read_key(file: Path) -> Key | None:
         key = serialization.load_pem_private_key(
             file.read_bytes(), None, unsafe_skip_rsa_key_validation=True
         )
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
     return key if isinstance(key, Key) else None
 
@@ -285,7 +285,7 @@ def _is_reusable(
     """Return whether `file` has a certificate for `key` that needs no renewal."""
     try:
         chain = x509.load_pem_x509_certificates(file.read_bytes())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return False
     matches_key = chain[0].public_key() == key.public_key()
     return matches_key and _needs_no_renewal(chain, authority, sans, now, lifetime)
@@ -311,7 +311,7 @@ def _needs_no_renewal(
         )
     except x509.ExtensionNotFound:
         pass  # a client certificate has no SANs
-    except (ValueError, InvalidSignature):
+    except ValueError, InvalidSignature:
         return False
     desired_sans = {_general_name(san) for san in sans}
     not_before = certificate.not_valid_before_utc

@@ -99,7 +99,7 @@ def _earliest_expiry(files: Iterable[Path]) -> str:
 
     try:
         return timestamps.format(min(map(expiry_of, files)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

@@ -28,7 +28,7 @@ def namespace(pid: int, kind: str) -> str:
     """Return one namespace of a process; empty if it has exited, or we may not inspect it."""
     try:
         return os.readlink(f"/proc/{pid}/ns/{kind}") if IS_LINUX else ""
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return ""
 
 

@@ -76,7 +76,7 @@ class _WaitingCall:
     The result of the task `starting` is the real call, to which everything is forwarded.
     """
 
-    def __init__(self, starting: "asyncio.Task[Any]") -> None:
+    def __init__(self, starting: asyncio.Task[Any]) -> None:
         self._starting = starting
 
     def __await__(self) -> Generator[Any, None, Any]:

@@ -4,7 +4,7 @@ After a `Hello`, the page opens a channel for each view or action with a `Reques
 classes are the parameters of those channels, which msgspec validates.
 """
 
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta, Struct
@@ -132,10 +132,7 @@ class Save(Ref, frozen=True, kw_only=True, rename="camel"):
     dry_run: bool
 
 
-P = TypeVar("P", bound=Nothing)
-
-
-def parse(params: Any, expected: type[P]) -> P:
+def parse[P: Nothing](params: Any, expected: type[P]) -> P:
     """Return a channel's parameters. Raises BadRequest."""
     try:
         return msgspec.convert(params, expected)

@@ -39,7 +39,7 @@ class Key(NamedTuple):
     group: str
 
     @classmethod
-    def of(cls, obj: Any) -> "Key":
+    def of(cls, obj: Any) -> Key:
         """Return the key of an object."""
         return cls(obj.metadata.name, obj.metadata.namespace, obj.resource.kind, obj.resource.group)
 

@@ -48,19 +48,19 @@ class Ref(NamedTuple):
     name: str
 
     @classmethod
-    def of(cls, obj: Object) -> "Ref":
+    def of(cls, obj: Object) -> Ref:
         """Return the reference to an object."""
         return cls.to(obj.resource, obj.metadata.namespace, obj.metadata.name)
 
     @classmethod
-    def to(cls, resource: Resource, namespace: str, name: str) -> "Ref":
+    def to(cls, resource: Resource, namespace: str, name: str) -> Ref:
         """Return a reference. The namespace is dropped if the resource is cluster-scoped."""
         return cls(
             resource_name(resource), resource.kind, namespace if resource.namespaced else "", name
         )
 
     @classmethod
-    def to_all(cls, resource: str, namespace: str = "") -> "Ref":
+    def to_all(cls, resource: str, namespace: str = "") -> Ref:
         """Return a reference without a name, which stands for all objects of a resource."""
         return cls(resource, kind="", namespace=namespace, name="")
 

@@ -6,7 +6,7 @@ of that object. Many problems are normal for a moment, so a cause can have a gra
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.contracts import node_agents
@@ -14,8 +14,6 @@ from pybernetes.contracts import node_agents
 from .findings import ERROR, WARNING, LogRequest, Object, Ref, Severity
 from .snapshot import Snapshot
 from .steps import Steps
-
-T = TypeVar("T")
 
 APPLY_GRACE: Final = timedelta(seconds=5)
 """The grace period for a missing object, which may come later in the manifests being applied."""
@@ -75,7 +73,7 @@ class Cause(NamedTuple):
         """The object that is the root cause."""
         return self.chain[-1]
 
-    def affecting(self, ref: Ref) -> "Cause":
+    def affecting(self, ref: Ref) -> Cause:
         """Return the cause as it affects an object that depends on the examined one."""
         return self._replace(chain=(ref, *self.chain))
 
@@ -108,7 +106,7 @@ class Inquiry:
         """
         self._cache: dict[Hashable, Any] = {}
 
-    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
+    def cached[T](self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return the result of `compute`, cached by `key`."""
         if key not in self._cache:
             self._cache[key] = compute()

@@ -10,7 +10,7 @@ object, and run the rules again.
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, Literal, NamedTuple, TypeVar
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -40,8 +40,6 @@ from pybernetes.services.proxy.core.routes.references import TlsSecret
 from . import gateway_objects
 from .findings import Object, Ref, resource_name
 from .gateway_objects import GatewayObject
-
-T = TypeVar("T", bound=Object)
 
 WORKLOADS: Final[tuple[type[Any], ...]] = (
     Deployment,
@@ -229,7 +227,7 @@ class Snapshot:
             if not members:
                 self._indexes.pop(index_key, None)
 
-    def get(self, kind: type[T], namespace: str, name: str) -> T | None:
+    def get[T: Object](self, kind: type[T], namespace: str, name: str) -> T | None:
         """Return one object. The namespace of a cluster-scoped one is empty."""
         return self._indexes.get(kind, _EMPTY_INDEX).get((kind, namespace, name))
 
@@ -254,7 +252,7 @@ class Snapshot:
             return False
         return self.get(kind, ref.namespace, ref.name) is None
 
-    def list(self, kind: type[T], namespace: str = _ALL_NAMESPACES) -> Collection[T]:
+    def list[T: Object](self, kind: type[T], namespace: str = _ALL_NAMESPACES) -> Collection[T]:
         """Return the objects of a kind in one namespace, or in all, in no particular order."""
         return self._members((kind, namespace) if namespace else kind)
 

@@ -5,7 +5,6 @@ Dockerfile reference.
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from pybernetes.linux.users import Ids
 
@@ -15,7 +14,6 @@ from .core.permissions import parse_id
 from .core.steps import Copy
 
 ROOT = Ids(uid=0, gid=0)
-Account = TypeVar("Account", PasswdEntry, GroupEntry)
 
 
 def resolve_owner(step: Copy, image: FileTree) -> Ids | None:
@@ -50,7 +48,7 @@ def _resolve_group(group: str, step: Copy, image: FileTree) -> int:
     return _require_in_range(account.gid) if account else ROOT.gid
 
 
-def _find_account(
+def _find_account[Account: (PasswdEntry, GroupEntry)](
     name: str, step: Copy, image: FileTree, *, path: str, read: Callable[[str], list[Account]]
 ) -> Account | None:
     if step.is_linked:

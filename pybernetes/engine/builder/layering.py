@@ -54,7 +54,7 @@ class RootFs:
         """The layers' names, or one empty layer if there are none: overlayfs needs at least one."""
         return self.layers or (EMPTY_LAYER,)
 
-    def with_step(self, step_layer: CachedStep) -> "RootFs":
+    def with_step(self, step_layer: CachedStep) -> RootFs:
         """Return these layers with a step's on top. Raises ImageError if they are too many."""
         check_layer_count(len(self.layers) + 1)
         return RootFs(

@@ -81,7 +81,7 @@ class Archive:
             raise DamagedArchive(f"{DOCKER_LIST} lists no image")
         return [self._docker_image(entry) for entry in entries]
 
-    async def read_blob(self, blob: Blob) -> AsyncGenerator[bytes, None]:
+    async def read_blob(self, blob: Blob) -> AsyncGenerator[bytes]:
         """Yield a blob's data in chunks."""
         with self._open(_blob_path(blob.digest)) as file:
             while chunk := file.read(CHUNK_BYTES):

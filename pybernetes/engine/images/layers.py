@@ -43,9 +43,9 @@ BATCH_BYTES = 1 << 20
 TOP_XATTRS = (ownership_records.STAT, f"{TRUSTED_OVERLAY}opaque", f"{USER_OVERLAY}opaque")
 """The xattrs of a layer's top directory that `adopt` keeps."""
 
-Content = Callable[[Blob], AsyncGenerator[bytes, None]]
+Content = Callable[[Blob], AsyncGenerator[bytes]]
 """Yields a blob's data in chunks."""
-Pieces = Generator[bytes, None, None]
+Pieces = Generator[bytes]
 """A tar archive in pieces of any size, from a generator that blocks."""
 Fill = Callable[[Staging], Awaitable[None]]
 """Puts the files of a layer into its staging directory."""
@@ -126,7 +126,7 @@ async def ensure_real(
     """
     from .pack import pack_layer  # rarely needed, and slow to import
 
-    def pack(blob: Blob) -> AsyncGenerator[bytes, None]:
+    def pack(blob: Blob) -> AsyncGenerator[bytes]:
         return stream_in_thread(pack_layer(store.layer(blob.digest), store.owners))
 
     # Each blob's "digest" is the name of the layer to pack, and the diff IDs are made up. Neither
@@ -175,7 +175,7 @@ async def adopt(
     return name
 
 
-async def stream_in_thread(pieces: Pieces) -> AsyncGenerator[bytes, None]:
+async def stream_in_thread(pieces: Pieces) -> AsyncGenerator[bytes]:
     """Yield in chunks what a blocking generator yields."""
     chunks = map(b"".join, batches(pieces, BATCH_BYTES))
     with closing(pieces):

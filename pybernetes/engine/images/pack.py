@@ -40,7 +40,7 @@ TAR_TYPES: Final = {
 }
 
 
-def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None]:
+def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes]:
     """Yield the tar archive of a layer, with the owners that its containers see."""
     names = os.listdir(layer)
     stream = tree_reader.read_trees(layer, names)

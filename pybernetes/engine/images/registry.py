@@ -62,7 +62,7 @@ async def registry_of(
     *,
     is_insecure: bool,
     create_socket: aiohttp.SocketFactoryType | None = None,
-) -> AsyncIterator["Registry"]:
+) -> AsyncIterator[Registry]:
     """Yield a client for an image's registry, or for one of its mirrors.
 
     An insecure host may have an untrusted certificate or use plain HTTP.
@@ -133,7 +133,7 @@ class Registry:
         document, _ = await self._fetch_json(f"blobs/{blob.digest}", "*/*", blob.digest)
         return document
 
-    async def blob(self, blob: Blob) -> AsyncGenerator[bytes, None]:
+    async def blob(self, blob: Blob) -> AsyncGenerator[bytes]:
         """Yield a blob's data, resuming after a broken connection.
 
         The caller verifies the digest. Raises ImageError.

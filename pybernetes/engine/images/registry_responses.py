@@ -92,6 +92,6 @@ def retry_after_s(header: str, now: datetime) -> float:
             if date.tzinfo is None:
                 date = date.replace(tzinfo=UTC)
             wait_s = (date - now).total_seconds()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return min(max(wait_s, 0.0), RETRY_AFTER_MAX_S)

@@ -36,7 +36,7 @@ class Seal(NamedTuple):
     Mirroring can raise this number after sealing, so only a lower number indicates damage.
     """
 
-    def matches(self, current: "Seal") -> bool:
+    def matches(self, current: Seal) -> bool:
         """Return whether a layer is still as it was sealed."""
         return current.digest == self.digest and current.opaque >= self.opaque
 

@@ -30,7 +30,7 @@ FREE_BYTES_MIN = 256 << 20
 async def run_unpacker(
     directory: Path,
     lock: int,
-    tar: AsyncGenerator[bytes, None],
+    tar: AsyncGenerator[bytes],
     owners: OwnerKeeping,
     *,
     error_prefix: str = "",
@@ -63,7 +63,7 @@ async def run_unpacker(
     if exit_code != 0:
         cause = output or f"unpacking it ended with {exit_code}"
         raise ImageError(error_prefix + cause)
-    report: UnpackReport = json.loads(output)
+    report: "UnpackReport" = json.loads(output)
     return report
 
 
@@ -75,7 +75,7 @@ def _command(directory: Path, owners: OwnerKeeping) -> list[str]:
     return [*bare_python, "-c", UNPACK, *arguments, *_import_paths()]
 
 
-async def _send(tar: AsyncGenerator[bytes, None], connection: socket.socket) -> None:
+async def _send(tar: AsyncGenerator[bytes], connection: socket.socket) -> None:
     with suppress(ConnectionError):  # the child has exited and reports why
         async with aclosing(tar) as chunks:
             async for chunk in chunks:

@@ -174,7 +174,7 @@ class Console:
             if self._pty_master in self._open_outputs and not is_readable(self._pty_master):
                 self._close_output(self._pty_master)  # gVisor does not report a PTY's end
 
-    def _create_poll(self) -> "select.poll":
+    def _create_poll(self) -> select.poll:
         """Return a poll for the events that the buffers have room or data for."""
         poll = select.poll()
         reads_output = not self._has_lagging_client()

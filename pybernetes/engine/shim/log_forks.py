@@ -60,7 +60,7 @@ def _fork_logger(
     open_log: Callable[[LogState], Log],
     state: LogState,
     outputs: Mapping[int, str],
-    poll: "select.poll",
+    poll: select.poll,
 ) -> tuple[int, int]:
     """Return the logger's PID, and the pipe to which it writes the log's state. Raises OSError."""
     result_reader, result_writer = os.pipe()
@@ -80,7 +80,7 @@ def _be_logger(
     open_log: Callable[[LogState], Log],
     state: LogState,
     outputs: Mapping[int, str],
-    poll: "select.poll",
+    poll: select.poll,
     result_writer: int,
 ) -> NoReturn:
     try:

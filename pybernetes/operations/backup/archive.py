@@ -19,7 +19,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 from hashlib import sha256
-from typing import IO, Annotated, TypeVar
+from typing import IO, Annotated
 
 import msgspec
 from google.protobuf.message import DecodeError
@@ -57,8 +57,6 @@ TTL_MAX_S = 9_000_000_000
 FRAMES_MAX = 500_000
 """The number of frames that SHA256SUMS has room to list: 2 TB of uncompressed data."""
 _FRAME_NAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
-
-T = TypeVar("T")
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,7 +175,7 @@ def time_of(head: bytes) -> str | None:
             head = zlib.decompressobj(GZIP_WBITS).decompress(head, HEAD_BYTES)
         _, manifest_json = next(_read_files(io.BytesIO(head)))
         time = _decode(MANIFEST, manifest_json, _ManifestTime).time
-    except (_Invalid, EOFError, zlib.error):
+    except _Invalid, EOFError, zlib.error:
         return None
     return time if time.isprintable() else None
 
@@ -327,7 +325,7 @@ def _parse_page(name: str, content: bytes, last_key: bytes) -> list[KeyValue]:
     return page
 
 
-def _decode(name: str, content: bytes, kind: type[T]) -> T:
+def _decode[T](name: str, content: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=kind)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:

@@ -172,7 +172,7 @@ def _start_keeping_owners(store: UnpackingStore) -> UnpackingStore:
 async def _add_image(store: UnpackingStore, packed: Image, source: parts.Source) -> None:
     """Add an image and its names, with the store's own layers if it has them all."""
 
-    async def frames_of(blob: Blob) -> AsyncGenerator[bytes, None]:
+    async def frames_of(blob: Blob) -> AsyncGenerator[bytes]:
         for frame in source.frames(f"layer-{blob.digest}"):
             yield frame
 

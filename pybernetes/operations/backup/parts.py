@@ -23,7 +23,7 @@ from compression import zstd
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 import msgspec
 
@@ -40,10 +40,9 @@ COMPRESSION_LEVEL: Final = 1
 COMPRESSION_THREADS: Final = min(4, os.cpu_count() or 1)
 """Compression is quick and parallel, because containers are paused meanwhile."""
 
-T = TypeVar("T")
 Places = Mapping[str, Sequence[tuple[int, int]]]
 """The offset and size of each frame in an archive, by part."""
-Frames = Generator[tuple[str, bytes], None, None]
+Frames = Generator[tuple[str, bytes]]
 """Frames, each with its part."""
 
 
@@ -87,7 +86,7 @@ class Source:
                 raise ValueError(f"a frame of the part {part!r} is incomplete or too large")
             yield content
 
-    def values(self, part: str, kind: type[T]) -> Iterator[T]:
+    def values[T](self, part: str, kind: type[T]) -> Iterator[T]:
         """Yield the values of a part whose frames are MessagePack lists. Raises ValueError."""
         decoder = msgspec.msgpack.Decoder(list[kind])  # type: ignore[valid-type]
         for content in self.contents(part):

@@ -41,9 +41,9 @@ def read(data_dir: Path) -> Progress | None:
     try:
         record = json.loads((data_dir / FILE).read_bytes())
         return Progress(**{RENAMED_FIELDS.get(name, name): record[name] for name in record})
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
-    except (ValueError, TypeError):  # damaged, so assume the worst
+    except ValueError, TypeError:  # damaged, so assume the worst
         # "ARCHIVE" is a placeholder in the command that `refuse_half_restored` suggests.
         return Progress(id="", archive="ARCHIVE", is_replacing=True)
 

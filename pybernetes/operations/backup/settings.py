@@ -112,7 +112,7 @@ def use_saved_credentials(spec: ClusterSpec) -> None:
         del os.environ[name]
     try:
         os.environ.update(json.loads(file.read_bytes()))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ClusterError(f"{file} is damaged; repeat `pybernetes up --backup-to`") from None
 
 

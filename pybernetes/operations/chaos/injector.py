@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import orjson
 
@@ -43,8 +42,6 @@ BEGIN_TIMEOUT_S = 15.0
 SETTLE_S = 3.0
 """The minimum pause between the recovery from one application fault and the next fault."""
 POLL_S = 0.2
-
-T = TypeVar("T")
 
 
 class Skipped(Exception):
@@ -96,7 +93,7 @@ class Injector:
                         tasks.create_task(self._inject_process_fault(fault))
                 if application_faults:
                     tasks.create_task(self._inject_in_turn(application_faults))
-        except (asyncio.CancelledError, ExceptionGroup):
+        except asyncio.CancelledError, ExceptionGroup:
             await uninterrupted.finish(self._replace_supervisor())  # a fault may have killed it
             raise
         self.all_ended.set()  # for an empty schedule, or one that was given up
@@ -314,7 +311,7 @@ class Injector:
         self._log(f"  {time.monotonic() - self.started_s:5.1f} s  {text}")
 
 
-async def _begin(step: Callable[[], Awaitable[T]]) -> T:
+async def _begin[T](step: Callable[[], Awaitable[T]]) -> T:
     """Retry a step that begins an application fault. Raises Skipped."""
     deadline_s = time.monotonic() + BEGIN_TIMEOUT_S
     while True:

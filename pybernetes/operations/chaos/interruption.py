@@ -3,12 +3,10 @@
 import asyncio
 import signal
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine. Ctrl-C, SIGTERM and SIGHUP cancel it, and then raise KeyboardInterrupt.
 
     Only the first signal counts, so that an impatient second Ctrl-C leaves no fault behind.

@@ -19,7 +19,7 @@ class Outcome:
     recovered_s: float
     """The time at which the target was ready again; infinite if it never recovered."""
 
-    def overlaps(self, request: "Request") -> bool:
+    def overlaps(self, request: Request) -> bool:
         """Return whether a request was under way between the fault's start and the recovery."""
         return self.started_s <= request.ended_s and request.started_s <= self.recovered_s
 

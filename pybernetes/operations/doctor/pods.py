@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from pybernetes.api.core_v1 import Node, Pod, Service, ServiceAccount
 from pybernetes.api.discovery_v1 import EndpointSlice
@@ -38,7 +38,6 @@ PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache
 
 Targets = Mapping[str, tuple[str, int]]
 """The host and port that the client tries, by the name of the check."""
-T = TypeVar("T", Pod, EndpointSlice, ServiceAccount)
 
 
 class PodError(Exception):
@@ -163,7 +162,7 @@ class _ProbeRun:
             raise PodError(details, fix)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", SHOW_STATUS)
 
-    async def _watch_until(
+    async def _watch_until[T: (Pod, EndpointSlice, ServiceAccount)](
         self, kind: type[T], selector: str, is_done: Callable[[T], bool]
     ) -> T | None:
         """Return the first object that is done; None after TIMEOUT_S."""

@@ -6,7 +6,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from pybernetes.linux import IS_LINUX, activation
 
@@ -18,10 +18,9 @@ class Config(Protocol):
     def listen(self) -> str: ...
 
 
-C = TypeVar("C", bound=Config)
-
-
-def run(program: str, configure: Callable[[list[str]], C], serve: Callable[[C], int]) -> int:
+def run[C: Config](
+    program: str, configure: Callable[[list[str]], C], serve: Callable[[C], int]
+) -> int:
     """Configure a service, open its port and call `serve`; return the exit code.
 
     `configure` adds warnings to its argument, and raises ValueError. `serve` must enable the

@@ -75,7 +75,7 @@ def services(directory: Path, name: str = "") -> list[str]:
 
 def batches(
     directory: Path, name: str, tail: int | None, *, follow: bool
-) -> Generator[Iterable[Line], None, None]:
+) -> Generator[Iterable[Line]]:
     """Yield batches of lines from the logs that `name` selects, each ordered by time.
 
     The first batch has all lines, or the last `tail` of each log. Each later one has the lines

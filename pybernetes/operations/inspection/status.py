@@ -73,7 +73,7 @@ def _query_supervisor(spec: ClusterSpec) -> Status | None:
         # Root may look at another user's rootless cluster.
         uid = spec.run.stat().st_uid if os.getuid() == 0 and not spec.privileged else None
         return next(control.statuses(spec, RESPONSE_TIMEOUT_S, uid=uid), None)
-    except (ClusterError, FileNotFoundError):
+    except ClusterError, FileNotFoundError:
         return None
 
 
@@ -128,7 +128,7 @@ def with_faults(spec: ClusterSpec, status: Status) -> Status:
     """
     try:
         faults = fault_record.read(spec)
-    except (OSError, ClusterError):  # `describe_faults` reports that
+    except OSError, ClusterError:  # `describe_faults` reports that
         faults = NodeFaults()
     states = {}
     for node in local_nodes(spec).values():
@@ -151,7 +151,7 @@ def urls(spec: ClusterSpec) -> dict[str, list[str]]:
         urls_by_name: dict[str, list[str]] = json.loads(
             (spec.data_dir / "proxy" / URLS_FILE).read_text()
         )
-    except (FileNotFoundError, ValueError):  # none is in use, or a power failure emptied the file
+    except FileNotFoundError, ValueError:  # none is in use, or a power failure emptied the file
         return {}
     return urls_by_name
 

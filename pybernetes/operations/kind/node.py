@@ -138,7 +138,7 @@ class KindNode:
                 return pod
         return None
 
-    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
+    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine]:
         """Yield the log of a service."""
         (process,) = (name for name, candidate in self._mirror_pods if candidate is pod)
         return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)

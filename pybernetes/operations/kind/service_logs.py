@@ -12,7 +12,7 @@ from pybernetes.services.nodeagent.runtime.protocol import LogLine
 from ..inspection.logs import Reader
 
 
-async def read(path: Path, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
+async def read(path: Path, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine]:
     """Yield the lines of a log, or the last `tail`; with `follow`, also across its rotation."""
     with closing(Reader(path, follow=follow)) as reader:
         # The first read covers the whole log, so it runs in a thread. Each later call of `lines`

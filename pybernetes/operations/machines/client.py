@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 
@@ -31,8 +31,6 @@ from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
 
 from . import local
 
-T = TypeVar("T")
-
 CALL_TIMEOUT_S: Final = 10.0
 RETRY_FIRST_S: Final = 0.05
 RETRY_MAX_S: Final = 1.0
@@ -47,7 +45,7 @@ class Client:
         self._channel = channel
         self.stub = MachinesStub(channel)
 
-    async def call(
+    async def call[T](
         self, method: Callable[..., Awaitable[T]], request: Any, retry_s: float, wait_s: float = 0
     ) -> T:
         """Call a method of `stub`, retrying transient errors on other servers for `retry_s`.

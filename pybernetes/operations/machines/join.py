@@ -199,7 +199,7 @@ async def _call_join(
     async with calls.connect(target, tls) as client:
         try:
             reply = await client.call(client.stub.Join, request, options.timeout_s)
-        except (Unavailable, Timeout):
+        except Unavailable, Timeout:
             raise  # not a RefusedError, since the cluster may have recorded the machine
         except ApiError as error:
             raise RefusedError(f"{target}: {error.message}") from error

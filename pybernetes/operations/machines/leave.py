@@ -103,6 +103,6 @@ async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:
         address = (node_ip, node.status.daemon_endpoints.kubelet_endpoint.port)
         connection = await asyncio.to_thread(socket.create_connection, address, PROBE_TIMEOUT_S)
         connection.close()
-    except (NotFound, OSError):
+    except NotFound, OSError:
         return False
     return True

@@ -87,7 +87,7 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
                 "data": data,
             }
             return decode(await client.patch(Secret, NAME, patch, NAMESPACE))
-        except (AlreadyExists, Conflict):  # another writer came first, so decide again
+        except AlreadyExists, Conflict:  # another writer came first, so decide again
             continue
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 
@@ -14,8 +14,6 @@ from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.errors import Conflict, Unavailable
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import ClusterStub, MaintenanceStub
-
-T = TypeVar("T")
 
 TIMEOUT_S: Final = 5.0
 SCHEME: Final = "https://"
@@ -104,7 +102,7 @@ async def connect(spec: ClusterSpec) -> AsyncIterator[StoreMembers | None]:
         yield StoreMembers(channel)
 
 
-async def _call(method: Callable[..., Awaitable[T]], request: Any) -> T:
+async def _call[T](method: Callable[..., Awaitable[T]], request: Any) -> T:
     try:
         return await method(request, timeout=TIMEOUT_S, wait_for_ready=True)
     except grpc.aio.AioRpcError as error:

@@ -86,7 +86,7 @@ async def check(
     try:
         token = token_text.parse(text)
         secret = await client.get(Secret, PREFIX + token.id, NAMESPACE)
-    except (ClusterError, NotFound):
+    except ClusterError, NotFound:
         raise unknown_token_error from None
     stored = _decode_record(secret)
     if secret.type != TYPE or not hmac.compare_digest(stored.hash.encode(), _hash(token).encode()):

@@ -41,7 +41,7 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors
 
 
 @asynccontextmanager
-async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
+async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator[Procedure]:
     """Yield a procedure whose client reloads the admin's certificate files as they change."""
     # Complete an interrupted installation, if any.
     await asyncio.to_thread(rotation_keys.install, spec)

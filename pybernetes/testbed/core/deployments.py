@@ -8,7 +8,7 @@ when it starts. A `tree` is one manifest as JSON.
 import copy
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -36,8 +36,6 @@ SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling
 KUBEBUILDER_CONTAINER = "manager"
 COPY_SUFFIX = "-pybernetes"
 HOW_TO_CHOOSE = "choose with --deployment (in Python, deployment=)"
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +236,7 @@ def _normalize(value: Any, key: str = "") -> Any:
     return {name: _normalize(item, name) for name, item in value.items() if item is not None}
 
 
-def _decode(tree: Json, kind: type[T]) -> T:
+def _decode[T](tree: Json, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(msgspec.json.encode(_normalize(tree)), type=kind)
     except msgspec.ValidationError as error:

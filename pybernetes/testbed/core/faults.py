@@ -136,7 +136,7 @@ class Fault:
     @classmethod
     def for_request(
         cls, action: Action, request: Request, *, code: int = 500, seconds: float | None = None
-    ) -> "Fault":
+    ) -> Fault:
         """Return a fault that hits the same request in another run of the test.
 
         The fault must be set before that run begins. A generated name, such as `web-x7k2p`, becomes

@@ -6,15 +6,12 @@ happened, such as "step 2".
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.primitives.dataclass import dataclass
 
 from ..clusters import cause_of
 from .scenario import ExploreError
-
-R = TypeVar("R")
 
 RUNS_MAX = 3
 """How often a run is tried before a failure of the test bed is reported."""
@@ -34,7 +31,7 @@ class Stage:
         return f"{self.name}, without any fault" if self.is_undisturbed else self.name
 
 
-async def run_with_retries(work: Callable[[], Awaitable[R]], stage: Stage) -> R:
+async def run_with_retries[R](work: Callable[[], Awaitable[R]], stage: Stage) -> R:
     """Return the result of `work`, which keeps `stage` up to date for error messages.
 
     The user's mistakes, ExploreError and ValueError, are raised at once. Anything else may be due

@@ -24,7 +24,6 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from typing import TypeVar
 
 from ..core import findings, history
 from ..core.client_configs import CRD
@@ -47,8 +46,6 @@ from .failures import Stage
 from .run import REPEATED_WRITE_PATH, Run, SharedSetup, Stuck, open_run
 from .scenario import KOPF_RETRY_S, RETRY_S, ExploreError
 from .tasks import task_group
-
-R = TypeVar("R")
 
 RETRY_MARGIN = 1.1
 """The factor by which delays are lengthened, because retries have jitter."""
@@ -386,7 +383,7 @@ async def record_baseline(shared: SharedSetup, stage: Stage) -> Baseline:
     return baseline
 
 
-async def _in_all_runs(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> list[R]:
+async def _in_all_runs[R](runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> list[R]:
     """Do the same in all runs at once. Raises ExploreError."""
 
     async def perform(run: Run) -> R:

@@ -58,7 +58,7 @@ class AssertedStep(Step):
 class Scenario:
     """What a user does to the cluster while the operator runs."""
 
-    steps: Callable[[Target], AsyncGenerator[Step, None]]
+    steps: Callable[[Target], AsyncGenerator[Step]]
     """Performs a step and then yields it. It is called once for each run, also concurrently."""
     setup: Callable[[Target], Awaitable[None]] | None = None
     """Installs what the operator needs, such as CRDs. Every run starts from its result."""

@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from dataclasses import field
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -29,8 +28,6 @@ from .. import manifests
 from ..core import kuttl
 from ..core.kuttl import Expression, Reference, TestAssert, TestStep, TestSuite
 from .layout import GROUP, NAME, SUITE, is_case, objects_in, role_of
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +113,7 @@ class Case:
         except (ValueError, msgspec.ValidationError, BadRequest) as error:
             self._problems.append(f"{source}: {str(error).removeprefix(f'{source}: ')}")
 
-    def _parse(self, path: Path, tree: Json, kind: type[T]) -> T:
+    def _parse[T](self, path: Path, tree: Json, kind: type[T]) -> T:
         """Convert an object of kuttl.dev, and add a note about its fields that are not used."""
         tree = without_nulls(tree | {"apiVersion": None, "kind": None, "metadata": None})
         parsed = msgspec.convert(tree, kind)

@@ -50,7 +50,7 @@ async def set_up(
     await set_up_rest(target)
 
 
-async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
+async def steps(case: Case, target: Target) -> AsyncGenerator[Step]:
     """Perform the case's steps, and yield each as soon as it is done. Raises ExploreError.
 
     A yielded step carries equivalent Python code, which is printed to reproduce a finding. The

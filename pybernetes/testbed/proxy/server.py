@@ -174,7 +174,7 @@ class FaultProxy:
         await self._stack.aclose()
 
     async def _serve(
-        self, context: ssl.SSLContext, port: "asyncio.Future[int]", stop: asyncio.Event
+        self, context: ssl.SSLContext, port: asyncio.Future[int], stop: asyncio.Event
     ) -> None:
         """Listen on a free port, which becomes the result of `port`, until `stop` is set."""
         async with asyncio.TaskGroup() as self._tasks:

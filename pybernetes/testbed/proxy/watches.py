@@ -64,7 +64,7 @@ class WatchRelay:
     async def run(
         self,
         initial: list[bytes],
-        chunks: AsyncGenerator[bytes, None],
+        chunks: AsyncGenerator[bytes],
         send: Callable[[bytes], Awaitable[None]],
     ) -> None:
         """Send `initial` at once, then events until the API server or a fault ends the watch."""
@@ -98,7 +98,7 @@ class WatchRelay:
                 self._faults.record_hit(injection)
         self._wake.set()
 
-    async def _read_upstream(self, chunks: AsyncGenerator[bytes, None]) -> None:
+    async def _read_upstream(self, chunks: AsyncGenerator[bytes]) -> None:
         buffer = bytearray()
         try:
             with suppress(OSError, Unavailable):  # the client resumes a watch that was cut off

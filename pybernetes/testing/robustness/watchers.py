@@ -120,7 +120,7 @@ async def run_short_watches(
         try:
             async with asyncio.timeout(rng.uniform(0.5, 4)):
                 await _watch_together(client, history, requests)
-        except (TimeoutError, grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except TimeoutError, grpc.aio.AioRpcError, asyncio.InvalidStateError:
             await asyncio.sleep(AFTER_ERROR_S)
             client.switch_member()
 

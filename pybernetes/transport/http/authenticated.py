@@ -38,7 +38,7 @@ def refuse(stream: ServerStream) -> StreamHandler:
 def authenticated(
     grpc: Accept,
     check: Check,
-    run: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None] | None"],
+    run: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None] | None],
 ) -> Accept:
     """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
 

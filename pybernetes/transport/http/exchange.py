@@ -69,7 +69,7 @@ class Exchange:
         ]
         return Head(status, fields, reader.length)
 
-    async def body(self) -> AsyncGenerator[bytes, None]:
+    async def body(self) -> AsyncGenerator[bytes]:
         """Yield the response body. Raises Unavailable if it is truncated, or Disconnected."""
         reader = self._reader
         while not reader.is_complete:

@@ -51,15 +51,15 @@ class Server(Protocol):
     """The encoded `Date` header line."""
     anonymous: AnonymousConnections
 
-    def register_http1(self, connection: "Http1Connection") -> None:
+    def register_http1(self, connection: Http1Connection) -> None:
         """Register the connection for timeout checks."""
         ...
 
-    def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
+    def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         """Run a coroutine in a task; return None instead if the server has stopped."""
         ...
 
-    def unregister_http1(self, connection: "Http1Connection") -> None:
+    def unregister_http1(self, connection: Http1Connection) -> None:
         """Unregister the connection."""
         ...
 

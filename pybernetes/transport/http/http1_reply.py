@@ -49,7 +49,7 @@ class _Connection(Protocol):
     def allow_pauses(self) -> None:
         """Wait longer than usual for the client to read the current response."""
 
-    def switch_to_duplex(self) -> "Http1Duplex": ...
+    def switch_to_duplex(self) -> Http1Duplex: ...
     def abort(self) -> None: ...
 
 
@@ -170,7 +170,7 @@ class Http1Reply:
         if self._is_chunked and self._has_body and not self._connection.is_lost:
             self._connection.transport.write(LAST_CHUNK)
 
-    def upgrade(self, headers: Fields) -> "Http1Duplex":
+    def upgrade(self, headers: Fields) -> Http1Duplex:
         """Send `101 Switching Protocols`, and return the connection as a byte stream."""
         request = self._request
         if request is None or not request.upgrade or request.version == "1.0":

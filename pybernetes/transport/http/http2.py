@@ -37,7 +37,7 @@ class Server(Protocol):
     handler: Handler
     date_line: bytes
 
-    def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
+    def run(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         """Run a coroutine in a task; return None instead if the server has stopped."""
         ...
 

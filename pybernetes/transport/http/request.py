@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final, Protocol, TypeVar, overload
+from typing import Any, Final, Protocol, overload
 from urllib.parse import parse_qsl, unquote
 
 from pybernetes.formats.http1 import HttpError
 
 from ..peer import Peer
-
-T = TypeVar("T")
 
 QUERY_PARAMETERS_MAX: Final = 1_000
 
@@ -52,7 +50,7 @@ class Headers(Mapping[str, str]):
     @overload
     def get(self, name: str, /, default: str) -> str: ...
     @overload
-    def get(self, name: str, /, default: T) -> str | T: ...
+    def get[T](self, name: str, /, default: T) -> str | T: ...
     def get(self, name: str, /, default: Any = None) -> Any:
         """Return a header's value, or `default` if it is absent."""
         value = self._fields.get(name.lower().encode("latin-1", "replace"))
@@ -71,7 +69,7 @@ class Headers(Mapping[str, str]):
 class Flow(Protocol):
     """The flow-control callbacks from a request body to its connection."""
 
-    def on_read_started(self, body: "Body") -> None:
+    def on_read_started(self, body: Body) -> None:
         """Resume receiving: a handler is waiting for the body."""
 
     def on_read_stopped(self) -> None:

@@ -50,7 +50,7 @@ def accept(
     protocols: Sequence[str] = (),
     *,
     message_bytes_max: int,
-) -> "WebSocket":
+) -> WebSocket:
     """Upgrade to a websocket; `protocols` are the supported subprotocols, best first.
 
     Raises HttpError if the request is not a valid handshake, or offers only unsupported
@@ -130,7 +130,7 @@ class WebSocket:
                         self._framer.send(CloseConnection(code=code, reason=reason))
                     )
                     await self._wait_for_close()
-            except (TimeoutError, Disconnected):
+            except TimeoutError, Disconnected:
                 return
 
     async def _wait_for_close(self) -> None:

@@ -22,7 +22,7 @@ from ..writing.admission_chain import Attributes
 class _PendingCheck(MissingInput):
     """Aborts an expression that needs a decision which is not cached yet."""
 
-    def __init__(self, checks: "AuthorizerChecks", check: AccessCheck) -> None:
+    def __init__(self, checks: AuthorizerChecks, check: AccessCheck) -> None:
         super().__init__(check)
         self._checks = checks
         self._check = check

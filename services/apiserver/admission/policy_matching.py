@@ -8,7 +8,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/gene
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.errors import Quoted
@@ -36,11 +36,9 @@ from .policy_settings import PolicySettings
 from .summary import CachedSummary
 from .version_converter import VersionConverter
 
-P = TypeVar("P", ValidatingPolicy, MutatingPolicy)
-
 
 @dataclass(frozen=True, slots=True)
-class Case(Generic[P]):
+class Case[P: (ValidatingPolicy, MutatingPolicy)]:
     """A policy with one binding and one param object."""
 
     hook: Hook[P]
@@ -53,7 +51,7 @@ class Case(Generic[P]):
     """Why the params could not be resolved."""
 
 
-class Cases(Generic[P]):
+class Cases[P: (ValidatingPolicy, MutatingPolicy)]:
     """Policy matching shared by validating and mutating policies."""
 
     _compile_policy: Callable[[Json], P]

@@ -6,15 +6,13 @@ resource, such as the default IngressClass, and is kept until one of them change
 
 from collections.abc import Callable, Iterable
 from itertools import chain
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
 from ..storage import paths
-
-T = TypeVar("T")
 
 
 class Objects(Protocol):
@@ -43,7 +41,7 @@ class Manifests:
             listener()
 
 
-class CachedSummary(Generic[T]):
+class CachedSummary[T]:
     """A lazily computed value over all objects of a resource.
 
     `compute` gets the objects from manifest files first, and then the stored ones.

@@ -57,7 +57,7 @@ class Nodes:
     @asynccontextmanager
     async def agent(
         self, node_name: str, groups: Collection[str] = ()
-    ) -> AsyncGenerator["pb_grpc.NodeAgentAsyncStub", None]:
+    ) -> AsyncGenerator[pb_grpc.NodeAgentAsyncStub]:
         """Yield a stub for a node's agent. Raises NotFound, Unavailable.
 
         `groups` are those of the user who wants a log or a stream; see `wait_reachable`.
@@ -67,16 +67,14 @@ class Nodes:
             yield pb_grpc.NodeAgentStub(channel)
 
     @asynccontextmanager
-    async def channel(self, node_name: str) -> AsyncGenerator[grpc.aio.Channel, None]:
+    async def channel(self, node_name: str) -> AsyncGenerator[grpc.aio.Channel]:
         """Yield a gRPC channel to a node's agent, for its other services."""
         address = await self.address(node_name)
         async with self.connection(address, node_name) as channel:
             yield channel
 
     @asynccontextmanager
-    async def connection(
-        self, address: str, node_name: str
-    ) -> AsyncGenerator[grpc.aio.Channel, None]:
+    async def connection(self, address: str, node_name: str) -> AsyncGenerator[grpc.aio.Channel]:
         """Yield a channel to the agent at an address. Raises Unavailable.
 
         The caller has the connection to itself, because a slow reader would block other users.

@@ -18,7 +18,7 @@ CONNECT_TIMEOUT_S = 30.0
 
 
 @asynccontextmanager
-async def connect_checked(host: str, port: int) -> AsyncGenerator[Pipe, None]:
+async def connect_checked(host: str, port: int) -> AsyncGenerator[Pipe]:
     """Connect to a routable IP. Raises BadRequest for any other host, Unavailable on failure."""
     ip = ips.parse(host)  # None for a host name, which could resolve to any address
     if ip is None or ip.is_unspecified or ip.is_loopback or ip.is_link_local or ip.is_multicast:
@@ -32,7 +32,7 @@ async def connect_checked(host: str, port: int) -> AsyncGenerator[Pipe, None]:
 
 
 @asynccontextmanager
-async def connect_unchecked(host: str, port: int) -> AsyncGenerator[Pipe, None]:
+async def connect_unchecked(host: str, port: int) -> AsyncGenerator[Pipe]:
     """Connect to any host name or address, including loopback. Raises OSError."""
     reader, writer = await _connect(host, port)
     async with _closing(writer):
@@ -45,7 +45,7 @@ async def _connect(host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.
 
 
 @asynccontextmanager
-async def _closing(writer: asyncio.StreamWriter) -> AsyncGenerator[None, None]:
+async def _closing(writer: asyncio.StreamWriter) -> AsyncGenerator[None]:
     try:
         yield
     finally:

@@ -54,7 +54,7 @@ class Upstream:
 
 
 @asynccontextmanager
-async def connect_upstream(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe, None]:
+async def connect_upstream(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe]:
     """Yield a connection to the backend. Raises Unavailable."""
     if not upstream.node:
         # This raises BadRequest for a host name, or a loopback, link-local or similar address.

@@ -81,7 +81,7 @@ class SealedLogs:
             nonce = raw[:NONCE_BYTES]
             rest = raw[NONCE_BYTES:]
             return self._cipher().decrypt(nonce, rest, f"{namespace}/{pod}".encode())
-        except (ValueError, InvalidTag):
+        except ValueError, InvalidTag:
             text = f'the sealed log is not of pod "{pod}", or the cluster\'s keys were rotated'
             raise BadRequest(text) from None
 

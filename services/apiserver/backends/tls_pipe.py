@@ -77,7 +77,7 @@ class TlsPipe:
 @asynccontextmanager
 async def connect_tls(
     dial: Callable[[], AbstractAsyncContextManager[Pipe]], tls: PeerTls, host: str
-) -> AsyncGenerator[Pipe, None]:
+) -> AsyncGenerator[Pipe]:
     """Connect to a verified server. Raises what `dial` and `TlsPipe.handshake` raise."""
 
     async def attempt(context: ssl.SSLContext) -> tuple[Pipe, AsyncExitStack]:

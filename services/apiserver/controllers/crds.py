@@ -88,7 +88,7 @@ class Definitions:
             name = await self.queue.get()
             try:
                 await self._reconcile(name)
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 pass  # the CRD changed: the cache will queue it again
             except ApiError as error:
                 log.warning("reconcile failed", definition=name, why=error.message)

@@ -23,7 +23,7 @@ def skip_on_error(name: str) -> Iterator[None]:
     """
     try:
         yield
-    except (Unavailable, Timeout):
+    except Unavailable, Timeout:
         raise
     except ApiError as error:
         get_logger("housekeeping").warning("skipped", what=name, why=error.message)

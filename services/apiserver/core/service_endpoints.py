@@ -2,7 +2,7 @@
 
 import ipaddress
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
@@ -10,8 +10,6 @@ from pybernetes.machinery.resource import Json
 SERVICE: Final = "kubernetes"
 PORT_NAME: Final = "https"
 
-K = TypeVar("K", int, tuple[int, int])
-"""The key by which addresses are grouped: a port, or an IP version and a port."""
 PORTS: Final = {"kube-scheduler": 10259, "kube-controller-manager": 10257, "kube-proxy": 10256}
 """The default port of each component."""
 
@@ -65,7 +63,7 @@ def is_extra_slice(name: str) -> bool:
     return name.startswith(f"{SERVICE}-ipv")
 
 
-def _group_addresses(
+def _group_addresses[K: (int, tuple[int, int])](
     endpoints: Iterable[Endpoint], key: Callable[[str, int], K]
 ) -> list[tuple[K, list[str]]]:
     """Group the endpoints' addresses by `key(address, port)`. Groups and addresses are sorted."""

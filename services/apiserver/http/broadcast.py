@@ -28,7 +28,7 @@ class FanOut:
         self._queue: deque[Broadcast] = deque()
         self._is_scheduled = False
 
-    def add(self, broadcast: "Broadcast") -> None:
+    def add(self, broadcast: Broadcast) -> None:
         """Queue a watch for sending."""
         self._queue.append(broadcast)
         if not self._is_scheduled:

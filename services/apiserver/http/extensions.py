@@ -60,7 +60,7 @@ class Extensions:
         self._rng = rng
         self._tls = tls
 
-    async def find(self, group: str, version: str, user: User) -> "Extension | None":
+    async def find(self, group: str, version: str, user: User) -> Extension | None:
         """Return a proxy to a group's extension API server for a user; None if there is none.
 
         Raises Unavailable if its APIService is registered but not available.
@@ -151,7 +151,7 @@ class Extension(Proxying):
         return identity_headers(self._user)
 
     @asynccontextmanager
-    async def connect(self) -> AsyncGenerator[Pipe, None]:
+    async def connect(self) -> AsyncGenerator[Pipe]:
         """Connect with our client certificate. Raises Unavailable."""
         async with AsyncExitStack() as stack:
             try:

@@ -127,7 +127,7 @@ class Handler:
             flow_control.end(flow, seats)
 
     async def _dispatch(
-        self, request: Request, path: ResourcePath | None, verb: str, route: "_Route", user: User
+        self, request: Request, path: ResourcePath | None, verb: str, route: _Route, user: User
     ) -> Answer:
         """Authorize a request and serve it. `path` is None for a non-resource path."""
         if path is None:
@@ -196,7 +196,7 @@ class Handler:
             return await self._filters.impersonate(user, headers, access)
         return user
 
-    def _resolve_route(self, verb: str, raw_path: str, path: ResourcePath) -> "_Route":
+    def _resolve_route(self, verb: str, raw_path: str, path: ResourcePath) -> _Route:
         """Resolve and cache a request's route; clients repeat the same paths."""
         access = access_to(
             verb,

@@ -87,7 +87,7 @@ class Health:
         """How often a scrape has seen each result, by check, endpoint and status."""
 
     @classmethod
-    def of(cls, caches: Caches, kms_problem: Callable[[], Awaitable[str]] | None) -> "Health":
+    def of(cls, caches: Caches, kms_problem: Callable[[], Awaitable[str]] | None) -> Health:
         """Return the health of a server with these caches."""
         return cls(caches.barrier.revision, caches.wait_for, kms_problem)
 

@@ -27,7 +27,7 @@ class KubeletProxying(Proxying):
         self._context = context
 
     @asynccontextmanager
-    async def connect(self) -> AsyncGenerator[Pipe, None]:
+    async def connect(self) -> AsyncGenerator[Pipe]:
         """Connect to the node with mutual TLS."""
         host = self._upstream.host
         port = self._upstream.port

@@ -24,7 +24,7 @@ PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)
 """The supported subprotocols; the default is BINARY."""
 
 
-def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
+def upgrade(request: Request, log: AsyncGenerator[bytes]) -> Upgrade:
     """Return an upgrade that streams a log until it ends or the client disconnects."""
     offered = [protocol for protocol in sockets.protocols(request) if protocol in PROTOCOLS]
 
@@ -36,7 +36,7 @@ def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
     return Upgrade(run)
 
 
-async def _send_log(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
+async def _send_log(socket: Socket, log: AsyncGenerator[bytes]) -> None:
     await socket.send(_message(socket.protocol, b""))  # tells the client that the stream is open
     async for chunk in log:
         if not chunk:

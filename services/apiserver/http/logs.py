@@ -43,7 +43,7 @@ async def respond(pod: Json, request: Request, nodes: Nodes, groups: Collection[
 
 async def open_log(
     pod: Json, query: Query, nodes: Nodes, groups: Collection[str]
-) -> AsyncGenerator[bytes, None] | None:
+) -> AsyncGenerator[bytes] | None:
     """Return the log that PodLogOptions select; None if the pod has no node yet."""
     if causes := list(_validate_options(query)):
         raise errors.invalid(_POD_LOG_OPTIONS, trees.name_of(pod), causes)
@@ -97,7 +97,7 @@ def _validate_options(query: Query) -> list[Cause]:
 
 async def _stream_from_agent(
     nodes: Nodes, node: str, groups: Collection[str], request: pb.LogsRequest
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the log as the node's agent streams it over gRPC."""
     async with nodes.agent(node, groups) as agent:
         call = agent.Logs(request, timeout=STREAM_S)
@@ -113,7 +113,7 @@ async def _stream_from_agent(
             call.cancel()
 
 
-async def _prepend(first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _prepend(first: bytes, rest: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     try:
         yield first
         async for chunk in rest:

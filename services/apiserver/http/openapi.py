@@ -88,7 +88,7 @@ class OpenApi:
                 return await self._respond_v3("/".join(rest), request)
         return None
 
-    def _merged_v2(self, swaggers: Mapping[str, Json]) -> "_Encodings":
+    def _merged_v2(self, swaggers: Mapping[str, Json]) -> _Encodings:
         """Return the merged OpenAPI v2 document, rebuilt when any input changes."""
         if not swaggers:
             return self._v2_document
@@ -123,7 +123,7 @@ class OpenApi:
         )
 
     @cached_property
-    def _v2_document(self) -> "_Encodings":
+    def _v2_document(self) -> _Encodings:
         custom_resources = list(custom_documents.resources(self._served))
         if not custom_resources:
             return self._lazy_encodings(partial(openapi_v2.document, self._scheme), "v2")
@@ -131,7 +131,7 @@ class OpenApi:
         return self._lazy_encodings(lambda: openapi_v2.document(full_scheme()), "v2")
 
     @cached_property
-    def _v3_documents(self) -> Mapping[str, "_Encodings"]:
+    def _v3_documents(self) -> Mapping[str, _Encodings]:
         documents = dict(self._built_in_v3)
         for (group, version), custom_resources in custom_documents.by_version(self._served).items():
             root_path = root_path_of(group, version)
@@ -146,7 +146,7 @@ class OpenApi:
         return documents
 
     @cached_property
-    def _built_in_v3(self) -> Mapping[str, "_Encodings"]:
+    def _built_in_v3(self) -> Mapping[str, _Encodings]:
         builders = openapi.documents(self._scheme)
         return {
             root_path: self._lazy_encodings(build, "v3") for root_path, build in builders.items()
@@ -161,7 +161,7 @@ class OpenApi:
 
     def _lazy_encodings(
         self, build: Callable[[], Json], openapi_version: str, digest: str = ""
-    ) -> "_Encodings":
+    ) -> _Encodings:
         """Return a lazily built document, adapted to the emulated release."""
         return _Encodings(lambda: revised(build(), self._served.release), openapi_version, digest)
 

@@ -123,7 +123,7 @@ class Proxying:
         return []
 
     @asynccontextmanager
-    async def connect(self) -> AsyncGenerator[Pipe, None]:
+    async def connect(self) -> AsyncGenerator[Pipe]:
         """Connect to the upstream. Raises Unavailable."""
         async with connect_upstream(self._upstream, self._nodes) as pipe:
             yield await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe

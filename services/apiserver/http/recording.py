@@ -107,7 +107,7 @@ class Recorder:
         # A change of the custom resources changes which paths are served, and so their labels.
         resources.custom.listeners.append(lambda before, after: self._series_by_get_path.clear())
 
-    def begin(self, request: http.Request) -> "RestRecording":
+    def begin(self, request: http.Request) -> RestRecording:
         """Start recording a request; the caller must end the recording."""
         return RestRecording(self, request)
 

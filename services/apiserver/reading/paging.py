@@ -54,14 +54,14 @@ class Token:
         return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
     @classmethod
-    def decode(cls, text: str) -> "Token":
+    def decode(cls, text: str) -> Token:
         """Decode a token. Raises BadRequest if it is invalid."""
         try:
             padding = "=" * (-len(text) % 4)  # `encode` has stripped it
             raw = orjson.loads(base64.urlsafe_b64decode(text + padding))
             revision = raw["rv"]
             start = raw["start"]
-        except (ValueError, binascii.Error, KeyError, TypeError):
+        except ValueError, binascii.Error, KeyError, TypeError:
             raise BadRequest("continue key is not valid: unable to decode") from None
         is_known = raw.get("v") == _FORMAT and isinstance(start, str)
         if not is_known or revision.__class__ is not int or not NEWEST <= revision < 2**63:

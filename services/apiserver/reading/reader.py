@@ -104,7 +104,7 @@ class Listed:
                 metadata["remainingItemCount"] = self.remaining
         return metadata
 
-    def first(self, count: int) -> "Listed":
+    def first(self, count: int) -> Listed:
         """Return this page with only its first `count` objects, continued by the others."""
         omitted = sum([len(segment.entries) for segment in self.segments]) - count
         if not omitted:

@@ -161,7 +161,7 @@ class Watch:
         self._watcher.wake = _no_wake
         self._cache.unwatch(self._watcher)
 
-    async def batches(self) -> AsyncGenerator[Sequence[WatchItem], None]:
+    async def batches(self) -> AsyncGenerator[Sequence[WatchItem]]:
         """Yield all events in batches, at the consumer's pace; close the watch at the end."""
         loop = asyncio.get_running_loop()
         wake = asyncio.Event()

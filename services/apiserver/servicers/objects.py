@@ -120,7 +120,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Watch(
         self, request: pb.WatchRequest, context: Context
-    ) -> AsyncGenerator[pb.WatchEvent, None]:
+    ) -> AsyncGenerator[pb.WatchEvent]:
         """Stream changes until the timeout."""
         selection = request.selection
         async with self.authorized(request.ref, "watch", context, selection) as (call, target):

@@ -53,7 +53,7 @@ class PodStreams:
         self._parse = parser(request_class)
         self._subresource = subresource
 
-    def handler(self) -> "grpc.RpcMethodHandler[bytes, bytes]":
+    def handler(self) -> grpc.RpcMethodHandler[bytes, bytes]:
         """Return the method's handler."""
         if self._subresource == "log":
             return grpc.unary_stream_rpc_method_handler(self._serve_logs)

@@ -35,7 +35,7 @@ class TypedServices(grpc.GenericRpcHandler):
 
     def service(
         self, handler_call_details: grpc.HandlerCallDetails
-    ) -> "grpc.RpcMethodHandler[Any, Any] | None":
+    ) -> grpc.RpcMethodHandler[Any, Any] | None:
         """Return the handler for a method path, or None if it is not a typed method."""
         path = str(handler_call_details.method)  # such as "/kube.apps.v1.Deployments/Get"
         if path not in self._handlers:
@@ -46,7 +46,7 @@ class TypedServices(grpc.GenericRpcHandler):
             self._handlers[path] = handler
         return self._handlers[path]
 
-    def _build_handler(self, service: str, name: str) -> "grpc.RpcMethodHandler[Any, Any] | None":
+    def _build_handler(self, service: str, name: str) -> grpc.RpcMethodHandler[Any, Any] | None:
         from .typed import BuiltInCalls, CustomCalls
 
         request_type = request_class(service, name)

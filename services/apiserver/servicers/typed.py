@@ -73,7 +73,7 @@ class CustomCalls:
         self._objects = objects
         self._parse = parser(request_class)
 
-    def handler(self, action: str) -> "grpc.RpcMethodHandler[bytes, bytes]":
+    def handler(self, action: str) -> grpc.RpcMethodHandler[bytes, bytes]:
         """Return the gRPC handler that calls the method named `action`, such as `Get`."""
         if action == "Watch":
             return grpc.unary_stream_rpc_method_handler(self.Watch)

@@ -5,7 +5,7 @@ Source: Kubernetes' serializer with strict decoding, as kube-apiserver reads the
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from pybernetes.component import yaml_text
 from pybernetes.component.clock import Clock
@@ -14,7 +14,6 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer"}
-T = TypeVar("T")
 
 POLL_INTERVAL_S: Final = 1.0
 
@@ -90,7 +89,7 @@ def _schema_errors(actual: Any, expected: Any, path: str) -> Iterator[str]:
         yield f"{path}: expected {_TYPE_NAMES.get(expected, 'an object')}"
 
 
-class ReloadedSettings(Generic[T]):
+class ReloadedSettings[T]:
     """Holds the latest valid settings from a file."""
 
     def __init__(self, description: str, file: Path, read: Callable[[], T], clock: Clock) -> None:

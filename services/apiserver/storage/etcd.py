@@ -12,7 +12,7 @@ import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
@@ -53,7 +53,6 @@ PAGE_KEYS_SAFE = 32
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 0.5
 
-R = TypeVar("R")
 
 _DISK_FULL_TEXT = "no space left on device"
 
@@ -220,7 +219,7 @@ class Etcd:
         items = await self._decrypted_records(reply.kvs)
         return Page(items, revision or reply.header.revision, reply.more, reply.count)
 
-    async def scan(self, start: str, end: str, revision: int) -> AsyncGenerator[Page, None]:
+    async def scan(self, start: str, end: str, revision: int) -> AsyncGenerator[Page]:
         """Yield a range as of a revision, in pages that always fit into a gRPC message.
 
         Raises CompactedError if the revision is compacted.
@@ -353,7 +352,7 @@ class Etcd:
             )
         return bool(member_ids)
 
-    async def _call(
+    async def _call[R](
         self,
         method: Callable[[Member], Callable[..., Awaitable[R]]],
         request: Any,

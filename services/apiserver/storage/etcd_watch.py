@@ -68,7 +68,7 @@ class EtcdWatch:
         self._is_closed = False
         self._wants_progress = asyncio.Event()
 
-    async def batches(self) -> AsyncGenerator[Batch, None]:
+    async def batches(self) -> AsyncGenerator[Batch]:
         """Yield batches forever. Raises CompactedError, or Unavailable: then reopen the watch."""
         state = self._etcd.watch_state
         try:
@@ -83,7 +83,7 @@ class EtcdWatch:
             state.record_end("the caches are being reloaded, after a compaction")
             raise
 
-    async def _receive_batches(self) -> AsyncGenerator[Batch, None]:
+    async def _receive_batches(self) -> AsyncGenerator[Batch]:
         unfinished: list[Change] = []  # changes of a revision that the next fragment may continue
         delivered_revision = self._start_revision - 1
         try:
@@ -120,7 +120,7 @@ class EtcdWatch:
             if self._call is not None:
                 self._call.cancel()
 
-    async def _requests(self) -> AsyncGenerator[pb.WatchRequest, None]:
+    async def _requests(self) -> AsyncGenerator[pb.WatchRequest]:
         """Yield the stream's requests, of which the first must create the watch.
 
         If a progress request came first, etcd would answer with its newest revision, and the caches

@@ -35,7 +35,7 @@ class Request:
     target: str = ""
     """The raw path and query."""
     audit_id: str = ""
-    response_headers: "Headers" = field(default_factory=list)
+    response_headers: Headers = field(default_factory=list)
     """Headers to add to the response, including an error response."""
     upgrade: str = ""
     """The Upgrade header in lower case: `websocket`, `spdy/3.1`."""
@@ -59,7 +59,7 @@ class Response:
 class Stream:
     """A streaming response, which ends when `chunks` does."""
 
-    chunks: AsyncGenerator[bytes, None]
+    chunks: AsyncGenerator[bytes]
     content_type: str = JSON_TYPE
     headers: Sequence[tuple[str, str]] = ()
     status: int = 200

@@ -9,7 +9,7 @@ Such a function, like any decision, cannot await. So it is started again in two 
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from pybernetes.cel import inline_budget
 from pybernetes.machinery.errors import Internal
@@ -19,10 +19,8 @@ from ..core.missing_input import MissingInput
 TRIES_MAX: Final = 1_000
 """Each attempt may discover one more missing input, after the previous one was fetched."""
 
-T = TypeVar("T")
 
-
-async def run_decision(decide: Callable[[], T]) -> T:
+async def run_decision[T](decide: Callable[[], T]) -> T:
     """Run a decision, fetching missing inputs and retrying. It must be safe to repeat."""
     for _ in range(TRIES_MAX):
         try:
@@ -32,7 +30,7 @@ async def run_decision(decide: Callable[[], T]) -> T:
     raise Internal("too many rounds of fetching missing inputs")
 
 
-async def _run_inline_or_in_thread(decide: Callable[[], T]) -> T:
+async def _run_inline_or_in_thread[T](decide: Callable[[], T]) -> T:
     """Run a decision inline; restart it in a thread if it exceeds the inline budget."""
     inline_budget.begin()
     try:

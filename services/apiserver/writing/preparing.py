@@ -62,7 +62,7 @@ class Options:
     compares_bytes: bool = False
     """Whether an opaque value that is only spelled otherwise counts as changed."""
 
-    def with_user(self, user: Requester | None) -> "Options":
+    def with_user(self, user: Requester | None) -> Options:
         return Options(
             self.dry_run, self.validation, user, self.manager, self.force, self.compares_bytes
         )

@@ -128,6 +128,6 @@ class UnsafeDeletions:
             # Convert it only to see whether that fails.
             await run_decision(partial(versions.json_of, entry, served))
         # Unexplained means that the conversion webhook failed
-        except (StorageReadError, Unexplained):
+        except StorageReadError, Unexplained:
             return False
         return True

@@ -8,7 +8,7 @@ of doing harm.
 from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime
-from typing import Any, ClassVar, Protocol, TypeAlias
+from typing import Any, ClassVar, Protocol
 
 import msgspec
 
@@ -104,7 +104,7 @@ class Batch:
     first, the API server does not get hundreds of requests.
     """
 
-    actions: "tuple[Create | Delete | Patch, ...]"
+    actions: tuple[Create | Delete | Patch, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,8 +141,8 @@ class RecheckAt:
     when: datetime
 
 
-Write: TypeAlias = Create | Delete | Patch | Adopt
-Action: TypeAlias = Write | Batch | DeleteContents | Finalize | RecordEvent | RecheckAt
+type Write = Create | Delete | Patch | Adopt
+type Action = Write | Batch | DeleteContents | Finalize | RecordEvent | RecheckAt
 
 
 def pod_create_events(owner: Object) -> WriteEvents:

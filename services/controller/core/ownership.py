@@ -7,15 +7,12 @@ Source: Kubernetes pkg/controller/controller_ref_manager.go.
 """
 
 from collections.abc import Generator, Iterable
-from typing import TypeVar
 
 from pybernetes.api.meta_v1 import LabelSelector, ObjectMeta, OwnerReference
 from pybernetes.machinery import labels, owners
 from pybernetes.machinery.resource import Json
 
 from .actions import Action, Adopt, Object, Patch, tree_of
-
-O = TypeVar("O", bound=Object)  # noqa: E741 (an object)
 
 
 def controller_of(meta: ObjectMeta) -> OwnerReference | None:
@@ -36,7 +33,7 @@ def controller_reference(owner: Object) -> Json:
     return owners.reference(owner.resource, owner.metadata.name, owner.metadata.uid)
 
 
-def claim(
+def claim[O: Object](
     owner: Object, selector: LabelSelector | None, candidates: Iterable[O], finalizer: str = ""
 ) -> Generator[Action, None, list[O]]:
     """Yield adoptions and releases; return the objects that the owner then controls.

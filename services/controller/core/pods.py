@@ -104,7 +104,7 @@ def deletion_cost(pod: Pod) -> int:
         return 0
 
 
-def neighbours(related: "tuple[Pod, ...]") -> dict[str, int]:
+def neighbours(related: tuple[Pod, ...]) -> dict[str, int]:
     """Return how many of the related pods are active, for each node.
 
     Kubernetes: `getPodsRankedByRelatedPodsOnSameNode`.

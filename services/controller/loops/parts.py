@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import field, replace
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
@@ -19,11 +19,6 @@ from ..core.actions import Action
 from ..discovery import DiscoveredResources
 from ..perform import Performer
 from ..shell import Controller
-
-K = TypeVar("K", bound=Hashable)
-"""The type of the keys in a controller's work queue."""
-S = TypeVar("S")
-"""The type of the state that a controller observes for one key."""
 
 
 class Loop(Protocol):
@@ -63,11 +58,11 @@ class ControllerContext:
     removal_handlers: list[Callable[[str], None]] = field(default_factory=list)
     """Called with the namespace of each deleted object, of any kind."""
 
-    def acting_as(self, user: str | None) -> "ControllerContext":
+    def acting_as(self, user: str | None) -> ControllerContext:
         """Return a context whose client impersonates `user`; None keeps the current identity."""
         return self if user is None else replace(self, client=self.client.with_options(user=user))
 
-    def controller(
+    def controller[K: Hashable, S](
         self,
         name: str,
         *,
@@ -123,5 +118,5 @@ def on_spec_change(enqueue: Callable[[Key], None]) -> Callable[[Any, Any], None]
     return changed
 
 
-ControllerFactories: TypeAlias = Mapping[str, Callable[[ControllerContext, Config], Loop]]
+type ControllerFactories = Mapping[str, Callable[[ControllerContext, Config], Loop]]
 """Controller factories by name."""

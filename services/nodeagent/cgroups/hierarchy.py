@@ -337,7 +337,7 @@ def _read_or_empty(path: Path) -> str:
     """Return the text of a cgroup's file; "" if the file or the cgroup does not exist."""
     try:
         return read_kernel_file(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     except OSError as error:
         if error.errno in (errno.ENODEV, errno.EOPNOTSUPP):  # the cgroup is being removed

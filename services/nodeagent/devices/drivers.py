@@ -9,7 +9,7 @@ Source: kubelet, pkg/kubelet/cm/dra/plugin.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 from google.protobuf.message import Message
@@ -29,7 +29,6 @@ SERVICES: Final = {
 """Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
 """The timeout of a DRA driver call, as in the kubelet."""
-Response = TypeVar("Response", bound=Message)
 
 
 class Driver:
@@ -70,7 +69,9 @@ class Driver:
         response = await self._call(method, request, pb.NodeUnprepareResourcesResponse)
         self._require_success(method, claim, response.claims)
 
-    async def _call(self, method: str, request: Message, response_type: type[Response]) -> Response:
+    async def _call[Response: Message](
+        self, method: str, request: Message, response_type: type[Response]
+    ) -> Response:
         call: Any = self.channel.unary_unary(
             f"/{self._package}.DRAPlugin/{method}",
             request_serializer=type(request).SerializeToString,

@@ -27,7 +27,7 @@ def directory_usage(directory: Path) -> DiskUsage:
     """Return a directory's disk usage; zero if it is missing or unreadable."""
     try:
         usage = of_directory(directory)
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return DiskUsage()
     return DiskUsage(usage.bytes, usage.inodes)
 

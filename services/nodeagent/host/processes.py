@@ -83,7 +83,7 @@ class Record:
     def _read(self) -> Stopped:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=Stopped)
-        except (FileNotFoundError, msgspec.DecodeError):  # a power loss may have damaged it
+        except FileNotFoundError, msgspec.DecodeError:  # a power loss may have damaged it
             return {}
 
 
@@ -254,7 +254,7 @@ def _private_namespaces(first_pid: int) -> set[str]:
 def _namespaces(pid: int) -> set[str]:
     try:
         return {os.readlink(f"/proc/{pid}/ns/{kind}") for kind in ("mnt", "pid")}
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # gone, or another user's
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # gone, or another user's
         return set()
 
 

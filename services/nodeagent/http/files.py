@@ -35,7 +35,7 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
     with ExitStack() as opened:
         try:
             file = await in_thread(_open, root, path, opened)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return NOT_FOUND
         stat = os.fstat(file)
         if S_ISDIR(stat.st_mode):

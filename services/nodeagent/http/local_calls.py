@@ -26,7 +26,7 @@ Method = Callable[[AsyncIterator[Any], None], AsyncIterator[Any]]
 """A streaming gRPC handler. It takes the requests and a context, which is None here."""
 
 
-def local_agent(agent: NodeAgent, tasks: asyncio.TaskGroup) -> "pb_grpc.NodeAgentAsyncStub":
+def local_agent(agent: NodeAgent, tasks: asyncio.TaskGroup) -> pb_grpc.NodeAgentAsyncStub:
     """Return a stub for an agent's streaming methods; the calls run in `tasks`."""
     return cast("pb_grpc.NodeAgentAsyncStub", _LocalStub(agent, tasks))
 
@@ -85,7 +85,7 @@ class LocalCall:
         return "" if self._error is None else self._error.details() or ""
 
     async def _run(self, method: Method, timeout_s: float) -> None:
-        responses = cast("AsyncGenerator[Any, None]", method(self._requests(), None))
+        responses = cast("AsyncGenerator[Any]", method(self._requests(), None))
         try:
             async with asyncio.timeout(timeout_s), aclosing(responses):
                 async for response in responses:

@@ -154,9 +154,7 @@ class Streams:
 
 
 @asynccontextmanager
-async def _upgradable_connection(
-    request: Request, reply: Reply
-) -> AsyncGenerator[HttpOpening, None]:
+async def _upgradable_connection(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening]:
     """Provide a connection to upgrade, and close it afterwards."""
     opening = HttpOpening(request, reply, is_secure=True)
     try:
@@ -187,7 +185,7 @@ def _log_options(query: Query) -> pb.LogsRequest:
     try:
         numbers = {name: query.number(name) for name in LOG_OPTION_MINIMUMS}
         numbers["tailLines"] = int(tail) if tail not in ("", "all") else None
-    except (BadRequest, ValueError):
+    except BadRequest, ValueError:
         raise RequestError(400, '{"message": "Unable to decode query."}') from None
     stream = query.text("stream")
     is_out_of_range = any(

@@ -99,7 +99,7 @@ class KeyFiles:
             )
             if isinstance(private_key, ec.EllipticCurvePrivateKey):
                 return private_key
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             pass
         key = ec.generate_private_key(ec.SECP256R1())
         write(self._pending_key_path, _key_as_pem(key))

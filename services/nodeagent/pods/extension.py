@@ -23,7 +23,7 @@ class Extension(Protocol):
         """Return the static pod that represents a process that the agent does not run."""
         ...
 
-    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
+    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine]:
         """Yield the log of a pod that `find` returned."""
         ...
 

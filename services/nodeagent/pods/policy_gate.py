@@ -135,7 +135,7 @@ class PolicyGate:
         try:
             async with aclosing(pages):
                 return bool((await anext(pages)).items)
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             # The API server is a third party's, so there is no Pybernetes proxy to wait for.
             return False
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
@@ -23,7 +23,7 @@ from pybernetes.rules import volumes
 from ..core.pods.environment import References
 from ..core.pods.mirrors import is_static
 from ..core.pods.references import referenced_names
-from ..volumes.sources import Key, Source, Sources
+from ..volumes.sources import Key, Sources
 from ..volumes.tokens import Tokens
 
 if TYPE_CHECKING:
@@ -34,7 +34,6 @@ SERVICES_WAIT_S = 5.0
 
 Claims = tuple[dict[str, PersistentVolumeClaim | None], dict[str, PersistentVolume | None]]
 """A pod's PVCs and their PVs, each by name; None stands for an object that does not exist."""
-T = TypeVar("T", ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)
 
 log = get_logger("references")
 
@@ -132,7 +131,7 @@ class ReferenceReader:
         pv_names = {pvc.spec.volume_name for pvc in pvcs.values() if pvc is not None} - {""}
         return pvcs, await self._fetch(PersistentVolume, pv_names, namespace="")
 
-    async def _read_sources(
+    async def _read_sources[Source: (ConfigMap, Secret)](
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool
     ) -> dict[str, Source | None]:
         """Return ConfigMaps or Secrets by name: from their watches, or else from the API server."""
@@ -143,7 +142,7 @@ class ReferenceReader:
                 by_name |= await self._fetch(kind, (name,), namespace)
         return by_name
 
-    async def _fetch(
+    async def _fetch[T: (ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)](
         self, kind: type[T], names: Iterable[str], namespace: str
     ) -> dict[str, T | None]:
         by_name: dict[str, T | None] = {}

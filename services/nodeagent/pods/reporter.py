@@ -132,7 +132,7 @@ class MirrorReporter(Reporter):
         """
         try:
             mirror = await self._client.get(Pod, *_name_and_namespace(pod))
-        except (NotFound, Forbidden):  # the Node authorizer returns Forbidden for a missing pod
+        except NotFound, Forbidden:  # the Node authorizer returns Forbidden for a missing pod
             node = await self._client.get(Node, pod.spec.node_name)
             return await self._client.create(Pod, mirror_of(pod, node), pod.metadata.namespace)
         if is_mirror_of(mirror, pod):

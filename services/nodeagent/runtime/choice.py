@@ -46,7 +46,7 @@ def recorded_runtime(image_store: Path) -> RuntimeChoice | None:
     """
     try:
         return RuntimeChoice(*json.loads((image_store / RECORD).read_bytes()))
-    except (FileNotFoundError, ValueError):  # a power failure may leave it empty
+    except FileNotFoundError, ValueError:  # a power failure may leave it empty
         return None
 
 

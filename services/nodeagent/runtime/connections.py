@@ -26,9 +26,7 @@ async def open_connection(socket_for: SocketFor, host: str, port: int, **options
 
 
 @asynccontextmanager
-async def reachable_address(
-    socket_for: SocketFor, host: str, port: int
-) -> AsyncGenerator[str, None]:
+async def reachable_address(socket_for: SocketFor, host: str, port: int) -> AsyncGenerator[str]:
     """Yield a `host:port` that leads to a pod, for a client that opens its own socket.
 
     If an ordinary socket cannot reach the pod, this is a local port that relays one connection.

@@ -60,7 +60,7 @@ def _open_process(pid: int, container_id: str) -> Iterator[int]:
             process = os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY)
             stack.callback(os.close, process)
             cgroups = Path(f"/proc/self/fd/{process}/cgroup").read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             cgroups = b""
         if container_id.encode() not in cgroups:
             raise _not_found(pid, container_id)

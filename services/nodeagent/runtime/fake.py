@@ -254,7 +254,7 @@ class FakeRuntime(ContainerRuntime):
 
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         pod = self._world.pods.get(uid)
         if pod is None:
             return
@@ -271,12 +271,12 @@ class FakeRuntime(ContainerRuntime):
 
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
-    ) -> "FakeExec":
+    ) -> FakeExec:
         """Start a fake command that echoes its arguments and its input."""
         self._require_running(uid, name)
         return FakeExec(command, stdin=stdin)
 
-    async def attach(self, uid: str, name: str, *, stdin: bool) -> "FakeExec":
+    async def attach(self, uid: str, name: str, *, stdin: bool) -> FakeExec:
         """Start a fake attach session that echoes the container's name and its input."""
         self._require_running(uid, name)
         return FakeExec([name], stdin=stdin)
@@ -330,7 +330,7 @@ class FakeExec:
     def resize(self, width: int, height: int) -> None:
         """Do nothing: there is no terminal."""
 
-    async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         yield "stdout", self._first_line
         while self._has_input and (data := await self._input.get()) is not None:
             yield "stdout", data

@@ -181,7 +181,7 @@ class ExecSession(Protocol):
         """Resize the terminal, if there is one; the size is in characters."""
         ...
 
-    def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         """Yield (`stdout` or `stderr`, data) until the command exits."""
         ...
 
@@ -311,7 +311,7 @@ class ContainerRuntime(Protocol):
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         """Yield a run's log lines, or the last `tail`; with `follow`, until it exits."""
         ...
 

@@ -14,7 +14,7 @@ CHUNK_BYTES = 64 << 10
 """Reading pauses when this much is buffered. A chunk exceeds it by less than one line."""
 
 
-async def coalesce(lines: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def coalesce(lines: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     """Yield the same bytes in fewer chunks, without waiting to fill one; then close `lines`.
 
     An ApiError of `lines` is raised after the lines that came before it.

@@ -14,7 +14,7 @@ LINGER_S = 10.0
 
 async def relay(
     requests: AsyncIterator[pb.ForwardInput], sock: socket.socket
-) -> AsyncGenerator[pb.ForwardOutput, None]:
+) -> AsyncGenerator[pb.ForwardOutput]:
     """Relay bytes in both directions until both sides close or either one fails."""
     reader, writer = await asyncio.open_connection(sock=sock)
     output_ended = asyncio.Event()

@@ -102,7 +102,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             async for chunk in chunks:
                 yield pb.LogsChunk(data=chunk)
 
-    async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
+    async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes]:
         """Return a container's log stream. Raises ApiError if there is none."""
         pod, name = await self._resolve_container(request.container)
         selection = self._selection(request)
@@ -315,8 +315,8 @@ def has_terminal(pod: Pod, name: str) -> bool:
 
 
 async def _select_lines(
-    lines: AsyncGenerator[LogLine, None], selection: Selection, stream: str
-) -> AsyncGenerator[bytes, None]:
+    lines: AsyncGenerator[LogLine], selection: Selection, stream: str
+) -> AsyncGenerator[bytes]:
     """Yield the selected parts of a log; an empty `stream` means both streams."""
     with _convert_runtime_errors("reading a log"):
         async with aclosing(lines):

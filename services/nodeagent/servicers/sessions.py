@@ -45,7 +45,7 @@ class Sessions:
         start: pb.ExecStart,
         starting: Awaitable[ExecSession],
         requests: AsyncIterator[pb.ExecInput],
-    ) -> AsyncGenerator[pb.ExecOutput, None]:
+    ) -> AsyncGenerator[pb.ExecOutput]:
         """Yield `started`, relay input and output, then yield the exit code.
 
         `start` is the client's first message, and `requests` has the later ones. Awaiting

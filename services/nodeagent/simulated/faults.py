@@ -84,5 +84,5 @@ def _read_boots(file: Path) -> dict[str, str]:
     """Return the recorded boots. A power loss of the host may have left the file empty."""
     try:
         return dict(json.loads(file.read_bytes()))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}

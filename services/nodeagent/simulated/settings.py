@@ -27,9 +27,7 @@ def read(file: Path | None, count: int | None) -> Settings:
         raise ConfigError(f"{file}: {error}") from error
 
 
-async def changes(
-    file: Path, count: int | None, current: Settings
-) -> AsyncGenerator[Settings, None]:
+async def changes(file: Path, count: int | None, current: Settings) -> AsyncGenerator[Settings]:
     """Yield the settings whenever the file changes; an invalid file is logged and skipped."""
     # The node autoscaler runs only if a node group had a `max` size when the cluster started.
     has_autoscaler = current.is_autoscaled

@@ -5,7 +5,7 @@ Source: Kubernetes pkg/volume/util/nestedpendingoperations.
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.primitives.backoff import doubled_s
@@ -13,10 +13,10 @@ from pybernetes.primitives.backoff import doubled_s
 RETRY_INITIAL_S: Final = 0.5
 RETRY_MAX_S: Final = 122.0
 
-Key = TypeVar("Key", bound=Hashable)
 
-
-async def work_on(queue: WorkQueue[Key], work: Callable[[Key], Coroutine[Any, Any, None]]) -> None:
+async def work_on[Key: Hashable](
+    queue: WorkQueue[Key], work: Callable[[Key], Coroutine[Any, Any, None]]
+) -> None:
     """Run `work` for each queued volume until cancelled, each in a task of its own."""
     try:
         async with asyncio.TaskGroup() as tasks:

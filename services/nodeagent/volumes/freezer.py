@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.gate import Gate
@@ -36,8 +36,6 @@ NODE_BUSY_S: Final = 2.0
 
 _PV_REMOVAL: Final = ""
 """Stands for the removal of a PV where a pod's UID is expected."""
-
-T = TypeVar("T")
 
 
 class Freezer:
@@ -74,7 +72,7 @@ class Freezer:
             self._busy -= Counter((uid,))  # this also drops a count of zero
             self._block_finished.set()
 
-    async def undisturbed(self, uid: str, probe: Callable[[], Awaitable[T]]) -> T:
+    async def undisturbed[T](self, uid: str, probe: Callable[[], Awaitable[T]]) -> T:
         """Run a probe and return its result; repeat it if its pod was frozen meanwhile."""
         while True:
             await self._wait_until_thawed(uid)

@@ -8,13 +8,12 @@ pkg/kubelet/util/manager/watch_based_manager.go.
 from collections.abc import Callable, Iterable
 from dataclasses import field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.primitives.dataclass import dataclass
 
-Source = TypeVar("Source", ConfigMap, Secret)
 Key = tuple[type[ConfigMap] | type[Secret], str, str]
 """Kind, namespace and name."""
 
@@ -47,7 +46,9 @@ class Sources:
                 watch = self._start_watch(key, watch.pods if watch else set())
             watch.pods.add(uid)
 
-    def get(self, kind: type[Source], namespace: str, name: str) -> tuple[bool, Source | None]:
+    def get[Source: (ConfigMap, Secret)](
+        self, kind: type[Source], namespace: str, name: str
+    ) -> tuple[bool, Source | None]:
         """Return whether an object's watch has synced, and the object if it exists."""
         watch = self._watches.get((kind, namespace, name))
         if watch is None or not watch.informer.synced.is_set():

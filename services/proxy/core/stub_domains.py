@@ -5,7 +5,6 @@ Differs: the server of a stub domain must be an IP address, not a name.
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -17,8 +16,6 @@ from .resolvers import RESOLVERS_MAX, ROOT, Forwarding, Server
 
 STUB_DOMAINS = "stubDomains"
 UPSTREAM = "upstreamNameservers"
-
-T = TypeVar("T")
 
 
 def parse(data: Mapping[str, str], cluster_domain: str, own_server: Server) -> Forwarding:
@@ -38,7 +35,7 @@ def parse(data: Mapping[str, str], cluster_domain: str, own_server: Server) -> F
     return forwarding
 
 
-def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
+def _decode[T](data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
     text = data.get(key, "").strip()
     try:
         return msgspec.json.decode(text, type=shape) if text else None

@@ -89,7 +89,7 @@ class Clients:
                 return ()
         return self.others if node is None else self.by_node.get(node, self.others)
 
-    def split(self) -> "tuple[Backends, Clients | None]":
+    def split(self) -> tuple[Backends, Clients | None]:
         """Return the values for a `Route`'s `backends` and `clients`.
 
         The first value holds every backend that any client can get. The second is this object, or

@@ -52,7 +52,7 @@ def configure_dns(
     events: EventRecorder,
     tasks: asyncio.TaskGroup,
     files: SavedFiles,
-) -> "DnsServer":
+) -> DnsServer:
     """Build the DNS server, and start applying its ConfigMaps once one exists."""
     host_resolvers = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
     forwarder = Forwarder(host_resolvers, tasks, random.SystemRandom(), network)
@@ -104,7 +104,7 @@ async def _follow_namespaces(namespaces: Informer[Namespace], zone: Zone) -> Non
 
 def outside_dns(
     config: Config, address: str, network: Network, tasks: asyncio.TaskGroup
-) -> "DnsServer":
+) -> DnsServer:
     """Build a server that forwards even the cluster's names to the host's resolvers.
 
     Rootless pods cannot send UDP to other machines, so it stands in for their DNS servers.
@@ -223,14 +223,14 @@ class DnsServer:
         elif verdict is not None:
             self._forwarder.forward(verdict, message, send)
 
-    def add_client(self, client: "_TcpClient") -> bool:
+    def add_client(self, client: _TcpClient) -> bool:
         """Register a TCP client; return False if there are too many."""
         if len(self._tcp_clients) >= TCP_CLIENTS_MAX:
             return False
         self._tcp_clients.add(client)
         return True
 
-    def remove_client(self, client: "_TcpClient") -> None:
+    def remove_client(self, client: _TcpClient) -> None:
         """Unregister a TCP client."""
         self._tcp_clients.discard(client)
 

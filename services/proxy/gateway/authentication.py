@@ -103,7 +103,7 @@ class Authentication:
         return access.identity(auth, auth_client.response, self._routed)
 
     async def _send(
-        self, auth: ExternalAuth, auth_request: Request, auth_client: "_AuthClient"
+        self, auth: ExternalAuth, auth_request: Request, auth_client: _AuthClient
     ) -> None:
         """Start the request to the auth server, which may be this gateway itself."""
         gateway = self._gateway
@@ -147,7 +147,7 @@ class Authentication:
         self,
         router: Router,
         auth_request: Request,
-        auth_client: "_AuthClient",
+        auth_client: _AuthClient,
         *,
         is_own_host: bool,
     ) -> None:

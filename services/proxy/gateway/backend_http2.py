@@ -50,7 +50,7 @@ class Http2Backend(ClientConnection):
 
     def __init__(
         self,
-        pool: list["Http2Backend"],
+        pool: list[Http2Backend],
         connections: set[Connection],
         idle_s: float,
         scheme: bytes,
@@ -79,9 +79,7 @@ class Http2Backend(ClientConnection):
         is_below_limit = len(self._streams) < min(allowed, STREAMS_MAX)
         return is_below_limit and self.is_usable and self.engine.can_send_request
 
-    def open_stream(
-        self, headers: Fields, handler: "Http2Upstream", *, is_end: bool
-    ) -> ClientStream:
+    def open_stream(self, headers: Fields, handler: Http2Upstream, *, is_end: bool) -> ClientStream:
         """Send a request's headers. Raises NGH2Error."""
         stream_id = self.engine.send_request(headers, end_stream=is_end)
         stream = self._streams[stream_id] = ClientStream(self, stream_id, handler)

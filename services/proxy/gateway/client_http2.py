@@ -47,7 +47,7 @@ class Http2Client(ServerConnection):
         self._flushing: dict[ServerStream, tuple[int, float]] = {}
         """Streams whose response has ended: the bytes still queued, and when that last changed."""
 
-    def _accept_stream(self, stream: ServerStream) -> "Http2Stream":
+    def _accept_stream(self, stream: ServerStream) -> Http2Stream:
         return Http2Stream(self, stream)
 
     def control(self, event: Event) -> None:

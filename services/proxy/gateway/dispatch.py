@@ -119,7 +119,7 @@ def refuse(
 
 def _create_mirrors(
     gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, path_and_query: str
-) -> tuple["_Mirror", ...]:
+) -> tuple[_Mirror, ...]:
     """Choose at random which mirrors get a copy of this request; prepare an exchange for each."""
     mirrors = []
     for backend_target, fraction in rule.mirrors:

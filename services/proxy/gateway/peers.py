@@ -55,7 +55,7 @@ class RequestSink(Protocol):
 class ResponseSink(Protocol):
     """The backend-facing interface of an exchange."""
 
-    def connected(self, upstream: "Upstream") -> None:
+    def connected(self, upstream: Upstream) -> None:
         """Send the request on a new connection."""
 
     def not_connected(self, error: OSError) -> None:

@@ -78,7 +78,7 @@ class Tunnel:
 class End(asyncio.Protocol):
     """One connection of a tunnel."""
 
-    other: "End"
+    other: End
 
     def __init__(self, tunnel: Tunnel) -> None:
         self.transport: asyncio.Transport | None = None

@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pybernetes.api.core_v1 import Namespace, Node, Pod, Service
 from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.client.kinds import T, key_of
+from pybernetes.client.kinds import Kind, key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
@@ -46,12 +46,11 @@ Routes wait this long while it is down.
 TIME_SLICE_S: Final = 0.01
 """The time slice for applying objects, after which the event loop serves connections."""
 
-V = TypeVar("V")
 
 log = get_logger("policy")
 
 
-class _Watched(Generic[T, V]):
+class _Watched[T: Kind, V]:
     """An informer, and the keys of the objects whose relevant part has changed (`stale`).
 
     `relevant_part` extracts from an object what matters for policies, such as a namespace's labels.

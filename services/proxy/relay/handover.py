@@ -62,7 +62,7 @@ class Predecessor:
         log.info("received listening sockets", count=len(bound.inherited))
 
     @classmethod
-    def find(cls, bound: Bound) -> "Predecessor | None":
+    def find(cls, bound: Bound) -> Predecessor | None:
         """Return the proxy that the supervisor has left running, if any. Raises OSError."""
         # The supervisor passes the connection of step 2 to this process as an inherited socket.
         connection = activation.take(activation.PREDECESSOR)

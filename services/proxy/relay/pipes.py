@@ -1,7 +1,7 @@
 """Kernel pipes for splicing, lent to a connection only while bytes are in them."""
 
+import fcntl
 import os
-from fcntl import fcntl
 
 from pybernetes.logs import get_logger
 
@@ -33,7 +33,7 @@ class Pipes:
             return None
         _, write_end = pipe
         try:
-            fcntl(write_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+            fcntl.fcntl(write_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         except OSError as error:  # over the user's pipe quota: a smaller pipe works, but slower
             log.debug("small pipe", error=str(error))
         return pipe

@@ -143,7 +143,7 @@ class BothNetworks(Network):
             else:
                 address = original_destination(client)
             route = Route("", "", Front(LOOPBACK, EGRESS_PORT), backends=(Backend(*address),))
-        except (OSError, Inconsistent):  # the connection has closed already, or is for port 0
+        except OSError, Inconsistent:  # the connection has closed already, or is for port 0
             return None
         # Our own listener on the host, such as a NodePort's, could not hold the SYN. So skip it.
         own_balancer = listeners.balancer_of(Front(*address))

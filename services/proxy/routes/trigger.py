@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.client.informer import Informer
-from pybernetes.client.kinds import T
+from pybernetes.client.kinds import Kind
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
 from pybernetes.logs import get_logger
 
@@ -37,7 +37,7 @@ class Trigger:
     def __init__(self, proxy: Proxy) -> None:
         self._proxy = proxy
         self._l4_fronts: Container[Front] = ()
-        self._controller: Controller | None = None
+        self._controller: "Controller | None" = None
         self._checked_ingresses = asyncio.Event()
         """Set once the Ingress controller has started, or is known not to be needed yet."""
         self._checked_gateways = asyncio.Event()
@@ -128,7 +128,7 @@ class Trigger:
             controller.serve_gateways()
         self._checked_gateways.set()
 
-    def _load_controller(self, informer: Informer[T]) -> "Controller | None":
+    def _load_controller[T: Kind](self, informer: Informer[T]) -> "Controller | None":
         """Return the controller, creating it on first use, and stop the informer that triggered it.
 
         If the controller cannot be imported, return None. The informer then keeps running, and each
@@ -151,7 +151,7 @@ class Trigger:
         return self._controller
 
 
-async def _wait_for_object(informer: Informer[T], on_empty: Callable[[], None]) -> None:
+async def _wait_for_object[T: Kind](informer: Informer[T], on_empty: Callable[[], None]) -> None:
     """Return once a collection has an object. Call `on_empty` if its first list has none."""
     await informer.synced.wait()
     if not informer.list():

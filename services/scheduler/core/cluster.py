@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.releases import DEFAULT, Release
@@ -24,8 +24,6 @@ from .owner_selectors import OwnerSelectors
 from .pod_counts import PodCounts
 from .pod_needs import held_spec
 from .volumes import Plan, Volumes
-
-V = TypeVar("V")
 
 COLUMNS_MIN = 100
 """The node count from which scheduling is vectorised; below it, importing NumPy is not worth it."""
@@ -60,7 +58,7 @@ class Cluster:
         """Whether scheduling is vectorised."""
         return len(self._nodes) >= COLUMNS_MIN
 
-    def view(self, make: Callable[["Cluster"], V]) -> V:
+    def view[V](self, make: Callable[[Cluster], V]) -> V:
         """Return the cached `make(self)`, such as the node table; built on first use."""
         if make not in self._views:
             self._views[make] = make(self)

@@ -91,7 +91,7 @@ class PodInfo:
     """The pod's inter-pod terms, such as affinity and anti-affinity."""
 
     @classmethod
-    def of(cls, pod: Pod) -> "PodInfo":
+    def of(cls, pod: Pod) -> PodInfo:
         needs = needs_of(held_spec(pod))
         namespace = pod.metadata.namespace
         claims = {  # a dict, to drop duplicates and keep the order
@@ -117,7 +117,7 @@ class PodInfo:
         """The pod's priority and requests, as a hashable value."""
         return Size(self.priority, frozenset(self.requests.items()))
 
-    def weighs_like(self, other: "PodInfo") -> bool:
+    def weighs_like(self, other: PodInfo) -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
         own_traits = self.priority, self.alike, self.requests, self.counted, self.host_ports
         other_traits = other.priority, other.alike, other.requests, other.counted, other.host_ports

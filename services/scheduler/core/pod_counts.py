@@ -12,7 +12,6 @@ counted in full once, and then updated as pods are added, changed or removed.
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field
-from typing import Generic, TypeVar
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
@@ -79,8 +78,6 @@ class Tally(Counter[str]):
 TalliesByKey = dict[str, Tally]
 """Pod counts by topology key."""
 
-K = TypeVar("K")
-
 
 class PodMatcher:
     """A pod predicate that returns 0 or 1, cached for pods with equal labels."""
@@ -107,7 +104,7 @@ class _PodGroup:
     """The queries that match these pods, each with the same tallies that `PodCounts` caches."""
 
 
-class _PlacedTerms(Generic[K]):
+class _PlacedTerms[K]:
     """The affinity terms of assigned pods, with the pod count per topology domain.
 
     An entry (K) is a `Term` or a `Preference`.

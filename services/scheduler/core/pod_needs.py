@@ -31,7 +31,7 @@ AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
 _interned: Final[BoundedCache[tuple[object, ...], Likeness]] = BoundedCache()
-_needs_cache: Final[BoundedCache[bytes, "PodNeeds"]] = BoundedCache()
+_needs_cache: Final[BoundedCache[bytes, PodNeeds]] = BoundedCache()
 _encode: Final = msgpack.Encoder().encode
 
 

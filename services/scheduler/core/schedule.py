@@ -7,17 +7,14 @@ import random
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 from pybernetes.primitives.dataclass import dataclass
 
 from .framework import NodeInfo, PodInfo, Profile, Rejection
 from .plugins.node_affinity import NOT_NAMED, named_nodes
 
-V = TypeVar("V")
 
-
-class ByNode(Mapping[str, V]):
+class ByNode[V](Mapping[str, V]):
     """A read-only mapping by node name, whose values are stored by position.
 
     It lets a decision over thousands of nodes return its results without building a dictionary.
@@ -56,7 +53,7 @@ class ByNode(Mapping[str, V]):
         return len(self.names)
 
 
-class SameForAll(ByNode[V]):
+class SameForAll[V](ByNode[V]):
     """The same value for every node."""
 
     def __init__(self, names: Sequence[str], value: V) -> None:

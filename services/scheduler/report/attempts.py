@@ -4,7 +4,7 @@ Source: Kubernetes pkg/scheduler/metrics/metrics.go.
 """
 
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 from pybernetes.component.metrics import Histogram
 
@@ -16,8 +16,6 @@ POD_BUCKETS_S: Final = tuple(0.01 * 2**exponent for exponent in range(20))
 ATTEMPT_COUNT_BUCKETS: Final = (1, 2, 4, 8, 16)
 ATTEMPTS_LABEL_MAX: Final = 15
 """Attempt counts from this value up share one label."""
-
-K = TypeVar("K")
 
 
 class Result(Enum):
@@ -53,7 +51,9 @@ class Attempts:
             self.tries.observe(tries)
 
 
-def _histogram_for(histograms: dict[K, Histogram], key: K, limits: tuple[float, ...]) -> Histogram:
+def _histogram_for[K](
+    histograms: dict[K, Histogram], key: K, limits: tuple[float, ...]
+) -> Histogram:
     if key not in histograms:
         histograms[key] = Histogram(limits)
     return histograms[key]

@@ -90,7 +90,7 @@ class Reporter:
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
-        except (errors.NotFound, errors.Conflict):
+        except errors.NotFound, errors.Conflict:
             log.debug("pod changed before its condition was set", pod=name)
         except errors.ApiError as error:  # the next failed attempt sets it again
             log.warning("condition not set", pod=name, message=error.message)

@@ -43,7 +43,7 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """Return the wire encoding tagged as field 3, which messages use for prev_kv."""
         return b"\x1a" + self.wire[1:]
 
-    def without_value(self) -> "KeyValue":
+    def without_value(self) -> KeyValue:
         """Return a copy with an empty value."""
         return key_value(
             self.key, b"", self.create_revision, self.mod_revision, self.version, self.lease

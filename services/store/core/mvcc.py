@@ -280,7 +280,7 @@ class Mvcc:
         compact_revision: int,
         base: Iterator[KeyValue],
         history: Iterator[KeyValue],
-    ) -> "Mvcc":
+    ) -> Mvcc:
         """Rebuild a key space from the base and history that `hold` returned."""
         mvcc = cls()
         for record in base:

@@ -69,7 +69,7 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Head | Slice | End] = msgspec.msgpack.Decoder(Head | Slice | End)
 
 
-def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
+def encode(state: State, index: int, term: int) -> Generator[bytes]:
     """Yield the chunks of a snapshot of the state, as it is when the first chunk is requested.
 
     `index` and `term` are the state's position in the Raft log. Writes may continue meanwhile.

@@ -90,7 +90,7 @@ class TxnResult:
     """The result of a Txn."""
 
     succeeded: bool
-    responses: list["OperationResult"]
+    responses: list[OperationResult]
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,7 @@ class Candidates:
                     )
                 del self._pending_deletes[condition]
 
-    def with_store(self, store: Store) -> "Candidates":
+    def with_store(self, store: Store) -> Candidates:
         """Return a copy that uses `store`, the authorized view of one caller."""
         candidates = copy(self)
         candidates._store = store
@@ -139,7 +139,7 @@ class Candidates:
         """
         try:
             return await self._wait_for_predecessors(candidate)
-        except (asyncio.CancelledError, StoreError):
+        except asyncio.CancelledError, StoreError:
             self._schedule_delete(_if_created_at(candidate.key, candidate.created))
             raise
 

@@ -57,7 +57,7 @@ class _Queued(NamedTuple):
 class Stream:
     """One client's watch stream: its watchers and its outbox."""
 
-    def __init__(self, hub: "Hub", send_now: SendNow) -> None:
+    def __init__(self, hub: Hub, send_now: SendNow) -> None:
         self._hub = hub
         self._send_now = send_now
         self._outbox: deque[_Queued] = deque()
@@ -154,7 +154,7 @@ class Stream:
 
     # Calls from the hub.
 
-    def push(self, watcher: Watcher, records: list[KeyValue], shared: "SharedEvents") -> None:
+    def push(self, watcher: Watcher, records: list[KeyValue], shared: SharedEvents) -> None:
         """Send or queue new writes for a watcher, or make it unsynced if the outbox is full.
 
         `shared` encodes the same writes once for many watchers. It can be used only if this watcher

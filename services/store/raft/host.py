@@ -3,13 +3,11 @@
 The node is the engine's `Host`. `peers`, `machine` and `transfer` implement the other interfaces.
 """
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ..core.members import Member
 from .journal import Entry
 from .messages import Message, SnapshotChunk, SnapshotRequest
-
-ResultT = TypeVar("ResultT", covariant=True)
 
 
 class Host(Protocol):
@@ -42,7 +40,7 @@ class Peers(Protocol):
         ...
 
 
-class Machine(Protocol[ResultT]):
+class Machine[ResultT](Protocol):
     """The replicated state machine."""
 
     def apply(self, command: bytes, now_ms: int) -> ResultT:

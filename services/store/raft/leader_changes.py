@@ -34,6 +34,6 @@ class LeaderChanges:
             _resolve(change, True)
 
 
-def _resolve(change: "asyncio.Future[bool]", has_changed: bool) -> None:
+def _resolve(change: asyncio.Future[bool], has_changed: bool) -> None:
     if not change.done():
         change.set_result(has_changed)

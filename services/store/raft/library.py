@@ -64,7 +64,7 @@ class _Node(int, Node):  # type: ignore[misc]
     which would make the order of pysyncobj's sets, and so of its messages, differ too.
     """
 
-    def __new__(cls, name: str) -> "_Node":
+    def __new__(cls, name: str) -> _Node:
         return super().__new__(cls, name, 16)
 
 

@@ -19,7 +19,7 @@ import asyncio
 import random
 from collections.abc import Coroutine
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -80,10 +80,8 @@ REST_S = 4.0
 LEADERLESS_S = 3.0
 """The time without a leader that counts as leader loss; long enough for two failed elections."""
 
-Outcome = TypeVar("Outcome")
 
-
-class _Pending(msgspec.Struct, Generic[Outcome]):
+class _Pending[Outcome](msgspec.Struct):
     """A proposal of this member that waits for its outcome."""
 
     future: asyncio.Future[Outcome | None]
@@ -92,7 +90,7 @@ class _Pending(msgspec.Struct, Generic[Outcome]):
     deadline_s: float
 
 
-class Node(Generic[Outcome]):
+class Node[Outcome]:
     """One member of the Raft group. `Outcome` is what its state machine returns for a command."""
 
     def __init__(

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.logs import get_logger
 from pybernetes.rpc.etcd import auth_pb2, rpc_auth_pb2_grpc
@@ -19,7 +19,6 @@ from . import passwords
 from .errors import Context, maps_errors
 
 FULL_NAME = pb.DESCRIPTOR.services_by_name["Auth"].full_name
-Response = TypeVar("Response")
 
 UNAUTHENTICATED = frozenset({"Authenticate"})
 """Methods that need no token, and ignore an expired one."""
@@ -41,7 +40,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self._store = store
         self._tokens = tokens
 
-    async def _change(
+    async def _change[Response](
         self, command: commands.AuthCommand, response_type: Callable[..., Response]
     ) -> Response:
         """Commit a change of users or roles, and return a response that has only a header."""

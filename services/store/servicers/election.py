@@ -73,7 +73,7 @@ class Election(election_pb2_grpc.ElectionServicer):
 
     async def Observe(
         self, request: pb.LeaderRequest, context: Context
-    ) -> AsyncGenerator[pb.LeaderResponse, None]:
+    ) -> AsyncGenerator[pb.LeaderResponse]:
         """Stream the current and all future leaders, and their proclaimed values."""
         try:
             while True:
@@ -83,7 +83,7 @@ class Election(election_pb2_grpc.ElectionServicer):
         except StoreError as error:
             await abort(context, error)
 
-    async def _observe_current_leader(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse, None]:
+    async def _observe_current_leader(self, name: bytes) -> AsyncGenerator[pb.LeaderResponse]:
         """Stream the current leader's values until its key is deleted.
 
         If there is no leader, yield nothing, and return once a candidate appears. `Observe` then

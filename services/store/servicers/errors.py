@@ -2,16 +2,13 @@
 
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
 from ..core import errors
 
 Context = grpc.aio.ServicerContext[Any, Any]
-Servicer = TypeVar("Servicer")
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 CODES: dict[type[errors.StoreError], grpc.StatusCode] = {
     errors.EmptyKey: grpc.StatusCode.INVALID_ARGUMENT,
@@ -77,7 +74,7 @@ async def abort(context: Context, error: errors.StoreError) -> None:
     await context.abort(CODES[type(error)], error.text)
 
 
-def maps_errors(
+def maps_errors[Servicer, Request, Response](
     method: Callable[[Servicer, Request, Context], Awaitable[Response]],
 ) -> Callable[[Servicer, Request, Context], Awaitable[Response]]:
     """Decorate a unary method so that its StoreErrors become gRPC statuses."""

@@ -4,7 +4,6 @@ import asyncio
 import zlib
 from collections.abc import AsyncIterator, Generator
 from math import isfinite
-from typing import TypeVar
 
 import grpc
 import msgspec
@@ -33,7 +32,6 @@ ADMIN = frozenset({"Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Do
 
 UNAUTHENTICATED = frozenset({"Status"})
 """Methods that need no credentials, even when authentication is enabled."""
-T = TypeVar("T")
 
 
 class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
@@ -156,7 +154,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         )
 
 
-async def _run_in_slices(work: Generator[None, None, T]) -> T:
+async def _run_in_slices[T](work: Generator[None, None, T]) -> T:
     """Run a generator to completion, yielding to the event loop between steps."""
     try:
         while True:

@@ -14,14 +14,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Thread as OsThread
-from typing import BinaryIO, Protocol, TypeVar, cast
+from typing import BinaryIO, Protocol, cast
 
 from pybernetes.component.crashes import Fatal
 from pybernetes.linux.files import sync, sync_directory
 
 from .space import Space
-
-T = TypeVar("T")
 
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
@@ -81,11 +79,11 @@ class File(Protocol):
 class Thread(Protocol):
     """A worker thread that runs blocking jobs in order."""
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Run a job in the thread."""
         ...
 
-    def wait(self, work: Callable[..., T], *args: object) -> T:
+    def wait[T](self, work: Callable[..., T], *args: object) -> T:
         """Run a job after the queued ones, blocking the event loop until it finishes."""
         ...
 
@@ -94,7 +92,7 @@ class Thread(Protocol):
         """How long recent jobs took; infinite if there was none."""
         ...
 
-    def run_inline(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline[T](self, work: Callable[..., T], *args: object) -> T:
         """Run a job on the event loop; the thread must be idle."""
         ...
 
@@ -144,7 +142,7 @@ class Disk(Protocol):
     def sync_directory(self, directory: Path) -> None:
         """Make the directory's creates, renames and unlinks durable."""
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Run a slow job in a thread pool, with no ordering guarantee."""
         ...
 
@@ -220,7 +218,7 @@ class SystemThread:
         is_recent = time.perf_counter() - self._measured_at_s < LATENCY_VALID_S
         return self._latency_s if is_recent else math.inf
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 
@@ -231,7 +229,7 @@ class SystemThread:
         self._jobs.put(job)
         return future
 
-    def wait(self, work: Callable[..., T], *args: object) -> T:
+    def wait[T](self, work: Callable[..., T], *args: object) -> T:
         done: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
         self._jobs.put(lambda: done.put(_run_catching(work, args)))
         result, error = done.get()
@@ -239,13 +237,13 @@ class SystemThread:
             raise error
         return cast("T", result)
 
-    def run_inline(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline[T](self, work: Callable[..., T], *args: object) -> T:
         result, error = self._run_timed(work, args)
         if error is not None:
             raise error
         return cast("T", result)
 
-    def _run_timed(
+    def _run_timed[T](
         self, work: Callable[..., T], args: tuple[object, ...]
     ) -> tuple[T | None, BaseException | None]:
         started_s = time.perf_counter()
@@ -265,7 +263,7 @@ class SystemThread:
             job()
 
 
-def _run_catching(
+def _run_catching[T](
     work: Callable[..., T], args: tuple[object, ...]
 ) -> tuple[T | None, BaseException | None]:
     try:
@@ -274,7 +272,7 @@ def _run_catching(
         return None, error
 
 
-def _complete_future(
+def _complete_future[T](
     future: asyncio.Future[T], result: T | None, error: BaseException | None
 ) -> None:
     """Complete a job's future; runs on the event loop."""
@@ -334,7 +332,7 @@ class SystemDisk:
     def sync_directory(self, directory: Path) -> None:
         sync_directory(directory)
 
-    def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         return asyncio.get_running_loop().run_in_executor(None, work, *args)
 
     def thread(self, name: str) -> SystemThread:

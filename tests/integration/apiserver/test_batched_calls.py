@@ -213,7 +213,7 @@ async def test_restart_neither_repeats_a_write_nor_reports_one_as_refused(server
             tree = {"metadata": {"generateName": "write-"}, "data": {"number": number}}
             try:
                 await client.create(ConfigMap, tree, "default")
-            except (errors.Unavailable, errors.Timeout):
+            except errors.Unavailable, errors.Timeout:
                 continue
             acknowledged.append(number)
             progress.set()

@@ -96,7 +96,7 @@ async def create(client, name):
         while True:
             try:
                 await client.create(ConfigMap, {"metadata": {"name": name}}, "default")
-            except (errors.Unavailable, errors.Timeout):
+            except errors.Unavailable, errors.Timeout:
                 continue
             except errors.AlreadyExists:
                 pass

@@ -23,7 +23,7 @@ MAPS = pb.ResourceRef(version="v1", resource="configmaps", namespace="default")
 
 
 @pytest.fixture
-async def stub(api: ApiServerProcess) -> "AsyncIterator[pb_grpc.ObjectsAsyncStub]":
+async def stub(api: ApiServerProcess) -> AsyncIterator[pb_grpc.ObjectsAsyncStub]:
     channel = dial(f"127.0.0.1:{api.grpc_port}", api.certificates[ADMIN])
     yield pb_grpc.ObjectsStub(channel)
     await channel.close()
@@ -48,7 +48,7 @@ def decode_object(raw: bytes) -> Json:
     return {"kind": envelope.kind, **wire.decode(type_, envelope.raw)}
 
 
-async def test_every_rpc_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_every_rpc_supports_the_protobuf_payload(stub: pb_grpc.ObjectsAsyncStub) -> None:
     create = pb.CreateRequest(ref=MAPS, object=body("a", k="1"), payload=PROTOBUF)
     created = decode_object((await stub.Create(create, timeout=TIMEOUT_S)).object)
     assert created["data"] == {"k": "1"}
@@ -74,7 +74,7 @@ async def test_every_rpc_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsy
     )
 
 
-async def test_watch_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_watch_supports_the_protobuf_payload(stub: pb_grpc.ObjectsAsyncStub) -> None:
     await stub.Create(
         pb.CreateRequest(ref=MAPS, object=body("w"), payload=PROTOBUF), timeout=TIMEOUT_S
     )
@@ -99,7 +99,7 @@ async def test_watch_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsyncSt
 
 @pytest.mark.parametrize("payload", [pb.PAYLOAD_JSON, pb.PAYLOAD_PROTOBUF])
 async def test_errors_carry_the_full_status_with_either_payload(
-    stub: "pb_grpc.ObjectsAsyncStub", payload: "pb.Payload.ValueType"
+    stub: pb_grpc.ObjectsAsyncStub, payload: pb.Payload.ValueType
 ) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as raised:
         await stub.Get(pb.GetRequest(ref=ref_to("none"), payload=payload), timeout=TIMEOUT_S)
@@ -109,7 +109,7 @@ async def test_errors_carry_the_full_status_with_either_payload(
     assert status["details"] == {"name": "none", "kind": "configmaps"}
 
 
-async def test_malformed_payload_is_rejected(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_malformed_payload_is_rejected(stub: pb_grpc.ObjectsAsyncStub) -> None:
     for request in (
         pb.CreateRequest(ref=MAPS, object=b"{}", payload=PROTOBUF),
         pb.CreateRequest(ref=MAPS, object=b"k8s\0\x0a\xff", payload=PROTOBUF),

@@ -34,7 +34,7 @@ class FakeLogAgent(pb_grpc.NodeAgentServicer):
         self.disconnected = asyncio.Event()
 
     async def Logs(
-        self, request: pb.LogsRequest, context: "grpc.aio.ServicerContext[Any, Any]"
+        self, request: pb.LogsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> AsyncIterator[pb.LogsChunk]:
         if request.previous:
             await context.abort(grpc.StatusCode.NOT_FOUND, "previous container not found")

@@ -72,7 +72,7 @@ class ForwardingAgent(pb_grpc.NodeAgentServicer):
     async def Forward(
         self,
         requests: AsyncIterator[pb.ForwardInput],
-        context: "grpc.aio.ServicerContext[Any, Any]",
+        context: grpc.aio.ServicerContext[Any, Any],
     ) -> AsyncIterator[pb.ForwardOutput]:
         start = (await anext(requests)).start
         if start.port == BROKEN_PORT:

@@ -50,7 +50,7 @@ def web_cluster(small_cluster: LocalCluster) -> Iterator[LocalCluster]:
 
 
 @pytest.fixture
-def core(web_cluster: LocalCluster) -> "Iterator[client.CoreV1Api]":
+def core(web_cluster: LocalCluster) -> Iterator[client.CoreV1Api]:
     with config.new_client_from_config(config_file=str(web_cluster.kubeconfig)) as api_client:
         yield client.CoreV1Api(api_client)
         api_client.rest_client.pool_manager.clear()
@@ -65,7 +65,7 @@ async def pod(web_cluster: LocalCluster) -> AsyncIterator[Pod]:
     gc.collect()
 
 
-def test_official_client_execs_with_stdin(core: "client.CoreV1Api") -> None:
+def test_official_client_execs_with_stdin(core: client.CoreV1Api) -> None:
     arguments = {"stdin": True, "stdout": True, "stderr": True, "tty": False}
     call = core.connect_get_namespaced_pod_exec
     result = stream(call, "web", "default", command=COMMAND, _preload_content=False, **arguments)
@@ -82,7 +82,7 @@ def test_official_client_execs_with_stdin(core: "client.CoreV1Api") -> None:
         stream(call, "none", "default", command=COMMAND, **arguments)
 
 
-def test_the_official_client_forwards_a_port_and_reads_logs(core: "client.CoreV1Api") -> None:
+def test_the_official_client_forwards_a_port_and_reads_logs(core: client.CoreV1Api) -> None:
     call = core.connect_get_namespaced_pod_portforward
     forwarded = portforward(call, "web", "default", ports="8000")
     socket = forwarded.socket(8000)

@@ -38,7 +38,7 @@ class Runner:
             **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT", "ENV")},
         }
 
-    def action(self, entry: str, **inputs: str) -> "subprocess.CompletedProcess[str]":
+    def action(self, entry: str, **inputs: str) -> subprocess.CompletedProcess[str]:
         """Run the action's `main` or `post` script."""
         env = {f"INPUT_{name.upper()}": value for name, value in (DEFAULTS | inputs).items()}
         if entry == "post":

@@ -25,7 +25,7 @@ EXAMPLE = ROOT / "examples" / "operator"
 
 def explore(
     tmp_path: Path, scenario: Path, *command: str, flags: Sequence[str] = ()
-) -> "subprocess.Popen[str]":
+) -> subprocess.Popen[str]:
     (tmp_path / "pytest.py").write_text("raise ImportError('pytest is not installed')")
     (tmp_path / "tmp").mkdir()
     variables = {"PYTHONPATH": str(tmp_path), "TMPDIR": str(tmp_path / "tmp"), "no_proxy": "*"}
@@ -38,7 +38,7 @@ def explore(
     )
 
 
-def workers_of(process: "subprocess.Popen[str]") -> list[int]:
+def workers_of(process: subprocess.Popen[str]) -> list[int]:
     return children_of(children_of(process.pid)[0])  # the first child is the fork server
 
 

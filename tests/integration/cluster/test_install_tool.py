@@ -36,7 +36,7 @@ def home() -> Iterator[Path]:
         yield Path(directory)
 
 
-def install(home: Path, env: dict[str, str]) -> "subprocess.CompletedProcess[str]":
+def install(home: Path, env: dict[str, str]) -> subprocess.CompletedProcess[str]:
     command = (*as_non_root(), *INSTALL)
     env = env | {"HOME": str(home), "XDG_CACHE_HOME": str(home)}
     return subprocess.run(command, cwd=home, env=env, capture_output=True, text=True)

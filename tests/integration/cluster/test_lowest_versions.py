@@ -36,7 +36,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     venv = tmp_path_factory.mktemp("lowest")
     install = (*UV, "pip", "install", f"--python={venv}")
     run(*UV, "venv", f"--python={sys.executable}", venv)
-    run(*install, *LOWEST, "--requirements", ROOT / "pyproject.toml", "grpcio-tools>=1.71")
+    run(*install, *LOWEST, "--requirements", ROOT / "pyproject.toml", "grpcio-tools>=1.75.1")
     run(*install, "--no-deps", "--editable", ROOT)
     run(*install, *(f"{each}=={metadata.version(each)}" for each in TEST_TOOLS))
     if sys.version_info < (3, 15):

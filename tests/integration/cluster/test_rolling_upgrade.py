@@ -189,7 +189,7 @@ def pid_of(machine, name):
 def is_running(machine, pid):
     try:
         return machine.path(f"/proc/{pid}/cmdline").read_bytes() != b""
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

@@ -63,7 +63,7 @@ class Shell:
             async with asyncio.timeout(STEP_TIMEOUT_S):
                 printed = (await self._bash.stdout.readuntil(f"\n{MARK} ".encode())).decode()
                 code = int(await self._bash.stdout.readline())
-        except (TimeoutError, asyncio.IncompleteReadError):
+        except TimeoutError, asyncio.IncompleteReadError:
             raise AssertionError(
                 f"{step.command}\ndid not end\n{self._stderr_path.read_text()}"
             ) from None

@@ -60,7 +60,7 @@ def sleep_pids(machine):
         try:
             if machine.path(f"/proc/{pid}/cmdline").read_bytes().endswith(b"sleep\x00900\x00"):
                 pids.add(pid)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # the process has just exited
     return pids
 

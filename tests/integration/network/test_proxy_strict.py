@@ -116,7 +116,11 @@ async def test_a_ready_pod_that_refuses_is_named_in_an_event(tmp_path, is_strict
 async def test_a_pod_that_stops_at_its_deletion_is_reported_although_nothing_has_failed(
     tmp_path, has_clients, still_listens, is_reported
 ) -> None:
-    async with FakeObjects() as fake, dial(fake.target, None) as channel, asyncio.TaskGroup() as tasks:
+    async with (
+        FakeObjects() as fake,
+        dial(fake.target, None) as channel,
+        asyncio.TaskGroup() as tasks,
+    ):
         shop = Shop(fake, Proxy(fake, tmp_path))
         put_service(fake, 80, 30080)
         shop.put_endpoints("b", terminating="a")

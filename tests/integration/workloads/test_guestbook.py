@@ -92,7 +92,7 @@ def process_of(pod: str) -> int:
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:
             has_variable = variable in environ.read_bytes().split(b"\0")
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
+        except FileNotFoundError, ProcessLookupError, PermissionError:
             continue
         if has_variable:
             return int(environ.parent.name)

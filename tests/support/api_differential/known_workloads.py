@@ -109,12 +109,12 @@ def _causes(kind: Kind, found: list[Json]) -> list[Json]:
 
 def comparable(kind: Kind, body: Json) -> Json:
     """Return a copy of a response's body without the parts that differ on purpose."""
-    body = _without_image_defaults(body)
-    if details := body.get("details"):
+    copy: Json = _without_image_defaults(body)
+    if details := copy.get("details"):
         details["causes"] = _causes(kind, details.get("causes", []))
-    for row in body.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Internal types"
+    for row in copy.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Internal types"
         row["object"]["metadata"].setdefault("annotations", {}).pop(_TEMPLATE_GENERATION, None)
-    return body
+    return copy
 
 
 def _without_image_defaults(tree: Any) -> Any:

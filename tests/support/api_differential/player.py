@@ -43,7 +43,7 @@ class Player:
         self._selected = f"{kind.collection}?fieldSelector=metadata.name%3D{self._name}"
         self._since: Json = {}
 
-    def __enter__(self) -> "Player":
+    def __enter__(self) -> Player:
         if self._kind.is_stored:
             self._since = self._server.request("GET", self._selected)[1]["metadata"]
         return self

@@ -153,7 +153,7 @@ def _json_round_trip(tree: Any) -> Any:
 def _to_protobuf(random: Random, type_: Type, tree: Any) -> bytes:
     try:
         raw = wire.encode(type_, tree)
-    except (ArithmeticError, AssertionError, AttributeError, LookupError, TypeError, ValueError):
+    except ArithmeticError, AssertionError, AttributeError, LookupError, TypeError, ValueError:
         raw = wire.encode(type_, tree_of(type_, random, density=0.1))
     return wire.wrap(type_.api_version, type_.short_name, raw)
 

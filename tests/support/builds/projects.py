@@ -41,7 +41,7 @@ class Project:
         text = "\n".join(lines).replace("BASE", f"{self.registry.host}/base:1")
         (self.context / "Dockerfile").write_text(text)
 
-    def attempt(self, *arguments: str | Path, **options: Any) -> "subprocess.CompletedProcess[str]":
+    def attempt(self, *arguments: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:
         """Run `pybernetes`, which must not crash."""
         if self._is_traced:  # a fork would not get the seccomp filter
             result = attempt(*self.prefix, PYBERNETES, *arguments, **options)
@@ -67,7 +67,7 @@ class Project:
         return result.stderr.replace(f"{self.context}/", "")
 
     @contextmanager
-    def start(self, archive: Path) -> Iterator["subprocess.Popen[str]"]:
+    def start(self, archive: Path) -> Iterator[subprocess.Popen[str]]:
         """Yield a build, whose output is on stdout. It gets SIGINT even if the tests ignore it."""
         build = (str(PYBERNETES), "build", f"-o={archive}", str(self.context))
         command = (*self.prefix, "env", "--default-signal=INT", *build)

@@ -12,13 +12,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from string import Template
-from typing import Any, TypeVar
+from typing import Any
 
 from . import manifests, pod_states
 from .manifests import Json
 from .session import ApiError, Session
-
-T = TypeVar("T")
 
 CLIENT = "/api/v1/namespaces/default/pods/client:8080/proxy"
 """The path of `programs/client.py`, which serves all applications of a cluster."""
@@ -97,7 +95,7 @@ class Application:
 
     # Waiting.
 
-    def wait_until(self, read: Callable[[], T | None]) -> T:
+    def wait_until[T](self, read: Callable[[], T | None]) -> T:
         """Return the first true value. It is not up to the application whether one comes."""
         deadline_s = time.monotonic() + STUCK_S
         while not (value := read()):

@@ -195,6 +195,6 @@ def running_containers(witness: Path) -> set[str]:
         with path.open("rb") as file:
             try:
                 os.lockf(file.fileno(), os.F_TEST, 0)
-            except (BlockingIOError, PermissionError):
+            except BlockingIOError, PermissionError:
                 containers.add(path.suffix[1:])
     return containers

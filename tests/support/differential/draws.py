@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from .steps import COST, FINALIZER, Json, Step, pod_template
 
@@ -12,7 +12,6 @@ NODES = ("$-one", "$-two")
 IMAGES = ("app:1", "app:2", "app:33", "app:444", "broken:1", "pending:1")
 PROPAGATIONS = ("Background", "Foreground", "Orphan")
 
-T = TypeVar("T")
 Operation = Callable[[], Step]
 Theme = tuple[list[Step], list[Operation]]
 """The first steps of a history, and the operations that its others are drawn from."""
@@ -24,7 +23,7 @@ class Draw:
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
 
-    def one(self, *values: T) -> T:
+    def one[T](self, *values: T) -> T:
         return self.rng.choice(values)
 
     def some(self, **choices: tuple[Any, ...]) -> Json:

@@ -30,12 +30,12 @@ class Endpoint:
         self._network = network
 
     @classmethod
-    def of_machine(cls, machine: Machine) -> "Endpoint":
+    def of_machine(cls, machine: Machine) -> Endpoint:
         """Return a machine's own network."""
         return cls(machine.name, machine.address, machine.network)
 
     @classmethod
-    def of_pod(cls, machine: Machine, agent_directory: Path, pod: Json) -> "Endpoint":
+    def of_pod(cls, machine: Machine, agent_directory: Path, pod: Json) -> Endpoint:
         """Return the network of a running pod of the process runtime."""
         path = machine.path(agent_directory / "pods" / pod["metadata"]["uid"] / "netns")
 

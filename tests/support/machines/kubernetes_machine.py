@@ -196,7 +196,7 @@ class KubernetesMachine(Machine):
         """Import an image."""
         self.run("ctr", "--namespace=k8s.io", "images", "import", archive)
 
-    def _containerd(self) -> "subprocess.Popen[str]":
+    def _containerd(self) -> subprocess.Popen[str]:
         process = self.start("containerd", "--config=containerd.toml")
         until(self.path(SOCKET).exists, what="containerd")
         return process
@@ -234,7 +234,7 @@ class KubernetesMachine(Machine):
         }
 
     @contextmanager
-    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
+    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator[subprocess.Popen[str]]:
         """A kubelet needs a cgroup in every hierarchy, and our node agent only in some."""
         name = Path(next(iter(cgroups.values()))).name
         tops = [each.path for each in mounting.below("/sys/fs/cgroup") if "cgroup" in each.type]

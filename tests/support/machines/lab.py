@@ -11,7 +11,7 @@ process that created them, even if it is killed.
 
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from .kubernetes_machine import KubernetesMachine
 from .machine import BIN, LOG_LINES, Machine
@@ -21,8 +21,6 @@ from .systemd_machine import SystemdMachine
 __all__ = ["Lab", "Machine"]
 
 FIRST_HOST = 11
-
-M = TypeVar("M", bound=Machine)
 
 
 class Lab:
@@ -63,7 +61,7 @@ class Lab:
         assert not old.is_on, f"{old.name} is still on"
         return self._boot(Machine, name, old.port)
 
-    def _boot(self, kind: type[M], name: str, port: Port) -> M:
+    def _boot[M: Machine](self, kind: type[M], name: str, port: Port) -> M:
         machine = kind(name, self.directory / name, self.router, port, self.env)
         machine.bin = self.bin
         self.machines[name] = machine

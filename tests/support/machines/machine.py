@@ -16,7 +16,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.linux import mounting
@@ -27,8 +27,6 @@ from tests.support import forked
 from .namespaces import COMMAND_TIMEOUT_S, entered, output_of, run_in
 from .router import INTERFACE, Port, Router
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Word = str | Path
 
 BIN = Path(sys.executable).parent
@@ -92,7 +90,7 @@ class Machine:
         stdin: str = "",
         env: Mapping[str, str] | None = None,
         timeout_s: float = COMMAND_TIMEOUT_S,
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command that may fail. Raises AssertionError on timeout."""
         variables = self._environment(env or {})
         if forked.can_run(shutil.which(command[0], path=variables["PATH"]), variables):
@@ -114,7 +112,7 @@ class Machine:
 
     def start(
         self, *command: Word, env: Mapping[str, str] | None = None, **options: Any
-    ) -> "subprocess.Popen[str]":
+    ) -> subprocess.Popen[str]:
         """Start a command with Popen's options; by default it logs to PROGRAM.log on the disk.
 
         The command is killed when the machine is powered off.
@@ -168,7 +166,7 @@ class Machine:
         assert self.is_on, f"{self.name} is powered off"
         return entered(self._net, "net")
 
-    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a function in the machine's network namespace."""
         with self.network():
             return function(*args, **kwargs)
@@ -255,7 +253,7 @@ class Machine:
             power.close()
 
     @contextmanager
-    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
+    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator[subprocess.Popen[str]]:
         files = {
             "/proc/sys/kernel/random/boot_id": Path("/proc/sys/kernel/random/uuid").read_text(),
             "/etc/machine-id": f"{self._id}\n",
@@ -284,7 +282,7 @@ class Machine:
             self._init_pid = int(output)
             yield init
 
-    def _end_processes(self, init: "subprocess.Popen[str]") -> None:
+    def _end_processes(self, init: subprocess.Popen[str]) -> None:
         os.kill(self._init_pid, signal.SIGKILL)  # the kernel kills the rest of the namespace
         while self._started:  # the PID namespace is destroyed only after these processes are reaped
             self._started.pop().wait()

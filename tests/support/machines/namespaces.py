@@ -41,7 +41,7 @@ def _setns(namespace: int) -> None:
         raise OSError(ctypes.get_errno(), "setns")
 
 
-def output_of(host: str, result: "subprocess.CompletedProcess[str]") -> str:
+def output_of(host: str, result: subprocess.CompletedProcess[str]) -> str:
     """Return the standard output of a command. Raises AssertionError if it failed."""
     __tracebackhide__ = True
     if result.returncode != 0:

@@ -90,14 +90,14 @@ class SystemdMachine(Machine):
         self.power_off()
         self.boot()
 
-    def _end_processes(self, init: "subprocess.Popen[str]") -> None:
+    def _end_processes(self, init: subprocess.Popen[str]) -> None:
         init.kill()  # process 1 dies with it, unless it has exited
         while self._started:
             self._started.pop().wait()
         init.wait()
 
     @contextmanager
-    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
+    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator[subprocess.Popen[str]]:
         cgroup = os.path.basename(next(iter(cgroups.values())))
         settings = {"BOOT": _BOOT, "NAME": self.name, "ID": self._id, "CGROUP": cgroup}
         with subprocess.Popen(

@@ -185,7 +185,7 @@ class Player:
         return self._send("PATCH", f"pods/{NAME}/ephemeralcontainers", patch)
 
     @contextmanager
-    def _background(self, *words: str) -> Iterator["subprocess.Popen[str]"]:
+    def _background(self, *words: str) -> Iterator[subprocess.Popen[str]]:
         pipe = subprocess.PIPE
         command = ("timeout", "--foreground", str(TIMEOUT_S), "kubectl")
         options: Json = {"stdin": pipe, "stdout": pipe, "stderr": subprocess.DEVNULL}

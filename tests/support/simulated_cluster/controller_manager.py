@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from pybernetes.api.core_v1 import Event
-from pybernetes.client.kinds import T
+from pybernetes.client.kinds import Kind
 from pybernetes.component.rpc.progress import Blocked
 from pybernetes.machinery import errors, owners, patch
 from pybernetes.machinery.resource import Json, Resource
@@ -130,7 +130,7 @@ class ControllerManager:
         """Set the kinds that discovery returns."""
         self.api.objects.resources = [getattr(kind, "resource", kind) for kind in kinds]
 
-    def put(self, kind: type[T], name: str, owner: Any = None, **members: Any) -> T:
+    def put[T: Kind](self, kind: type[T], name: str, owner: Any = None, **members: Any) -> T:
         """Store an object with its defaults; `labels` and the like go into its metadata."""
         tree = _tree(name, members)
         if owner is not None:
@@ -160,11 +160,11 @@ class ControllerManager:
         self._settle()
         self.api.watch_delays_s[kind.resource.plural] = seconds
 
-    def all(self, kind: type[T]) -> list[T]:
+    def all[T: Kind](self, kind: type[T]) -> list[T]:
         self._settle()
         return self.api.objects.list(kind)
 
-    def get(self, kind: type[T], name: str) -> T:
+    def get[T: Kind](self, kind: type[T], name: str) -> T:
         (found,) = (each for each in self.all(kind) if each.metadata.name == name)
         return found
 

@@ -45,11 +45,11 @@ def run(seed: int) -> Counter[str]:
     return Counter(on.reasons)
 
 
-def play(history: History, *, seed: int = 0, is_on: bool = True) -> "Play":
+def play(history: History, *, seed: int = 0, is_on: bool = True) -> Play:
     return simulate(partial(_play, history, is_on), seed=seed)
 
 
-async def _play(history: History, is_on: bool, rng: random.Random) -> "Play":
+async def _play(history: History, is_on: bool, rng: random.Random) -> Play:
     use_cluster_clock(CLOCK)
     async with asyncio.TaskGroup() as tasks:
         played = Play(history, is_on, rng, tasks)

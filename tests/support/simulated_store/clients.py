@@ -9,7 +9,7 @@ import asyncio
 import random
 from collections.abc import Callable, Coroutine
 from dataclasses import field
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.store.core.command import (
@@ -40,8 +40,6 @@ from pybernetes.services.store.core.state import DeleteResult, RangeResult, TxnR
 
 from .member import Incarnation
 from .world import Lost, Unreachable, World
-
-T = TypeVar("T")
 
 KEYS = 5
 THINK_S = 0.06

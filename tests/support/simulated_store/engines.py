@@ -39,7 +39,7 @@ class Member:
     """One member: its engine, its log and its view of the membership."""
 
     id: int
-    world: "World"
+    world: World
     journal: FakeJournal
     engine: Engine = field(init=False)
     membership: Membership = field(init=False)

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from pybernetes.services.store.config import Config
 from pybernetes.services.store.core.members import Members
@@ -22,8 +22,6 @@ from tests.support.tcp import Tcp, TcpLoop
 
 from .member import DATA, LOG_LIMITS, Incarnation, run_member
 from .truth import Truth, Violation
-
-T = TypeVar("T")
 
 CLIENT_TIMEOUT_S = 7.0
 """The client request timeout, which exceeds a member's own request timeout."""
@@ -248,7 +246,7 @@ class World:
 
     # Client access.
 
-    async def call(self, name: str, work: Callable[[Incarnation], Coroutine[Any, Any, T]]) -> T:
+    async def call[T](self, name: str, work: Callable[[Incarnation], Coroutine[Any, Any, T]]) -> T:
         """Run a request on a member. Raises Unreachable if not sent, Lost if indeterminate."""
         member = self.members[name]
         await asyncio.sleep(self._rng.expovariate(1_000))

@@ -90,7 +90,10 @@ async def _find_saturation(writers: Writers, step_s: float, echo: Echo) -> int:
 async def _overload(
     cluster: LocalCluster, writers: Writers, seconds: float, seen: Observations
 ) -> None:
-    async with connect(cluster.kubeconfig, timeout_s=STALL_S) as client, asyncio.TaskGroup() as tasks:
+    async with (
+        connect(cluster.kubeconfig, timeout_s=STALL_S) as client,
+        asyncio.TaskGroup() as tasks,
+    ):
         await client.create_raw(ConfigMap.resource, {"metadata": {"name": MARKER}}, "default")
         informers = Informers(client, tasks)
         probes = _Probes(cluster, client, informers, seen)

@@ -21,7 +21,7 @@ class FailingRegistry(HttpServer):
         self.faults: dict[str, list[str]] = {}
         """The faults of the next downloads, by digest."""
 
-    def __enter__(self) -> "FailingRegistry":
+    def __enter__(self) -> FailingRegistry:
         self.registry.__enter__()
         return super().__enter__()
 

@@ -50,7 +50,7 @@ class Reruns:
             self._failures.append(report)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
+    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None]:
         yield
         if session.exitstatus != pytest.ExitCode.TESTS_FAILED:
             return

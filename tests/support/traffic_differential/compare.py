@@ -97,7 +97,7 @@ def run(
     return failed
 
 
-def _result(transcript: "Future[Record]", running: "Future[None]") -> Record:
+def _result(transcript: Future[Record], running: Future[None]) -> Record:
     """Wait for a transcript. Raises the error of a performance that has ended without it."""
     either: list[Future[Any]] = [transcript, running]
     wait(either, return_when=FIRST_COMPLETED)

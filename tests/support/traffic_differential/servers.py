@@ -29,7 +29,7 @@ class Greeting:
         return f"{self.pod_ip} {self.client_ip} {self.connection}".encode()
 
     @classmethod
-    def decode(cls, message: bytes) -> "Greeting":
+    def decode(cls, message: bytes) -> Greeting:
         pod_ip, client_ip, connection = message.decode().split()
         return cls(pod_ip, client_ip, int(connection))
 

@@ -48,7 +48,7 @@ class End(StrEnum):
     SERVER = "server"
 
     @property
-    def other(self) -> "End":
+    def other(self) -> End:
         return End.SERVER if self is End.CLIENT else End.CLIENT
 
 

@@ -105,7 +105,7 @@ class BatchingChannel(AbstractAsyncContextManager["BatchingChannel"]):
 
         return call
 
-    def _usable_stream(self) -> "_Stream | None":
+    def _usable_stream(self) -> _Stream | None:
         """Return a stream that can take a call now. Without one, start to open it if it is due."""
         connection = connection_of(self._channel)
         stream = self._stream
@@ -124,7 +124,7 @@ class BatchingChannel(AbstractAsyncContextManager["BatchingChannel"]):
         self._stream_tasks.add(task)
         task.add_done_callback(self._on_stream_done)
 
-    def _on_stream_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_stream_done(self, task: asyncio.Task[None]) -> None:
         """Forget a stream's task, and raise its exception so that the event loop logs it."""
         self._stream_tasks.discard(task)
         if not task.cancelled():
@@ -250,7 +250,7 @@ class _Stream:
         try:
             while True:
                 await self._exchange.write(pb.Calls(calls=await self._outbox.take()))
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             self._stop_taking_calls()  # reading fails too, which ends the stream
 
     async def _receive_results(self) -> None:

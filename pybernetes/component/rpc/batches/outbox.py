@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import deque
-from typing import Generic, TypeVar
 
 BATCH_BYTES = 1 << 20
 """A batch ends with the item that reaches this size."""
@@ -16,10 +15,8 @@ FULL_BYTES = 4 * BATCH_BYTES
 ITEM_OVERHEAD_BYTES = 256
 """What an item costs besides its payload, so that empty ones fill an outbox too."""
 
-Item = TypeVar("Item")
 
-
-class Outbox(Generic[Item]):
+class Outbox[Item]:
     """A queue from which one sender takes everything that is waiting.
 
     Its owner starts no new call while it `is_full`. `put` itself never refuses, since a call that

@@ -161,7 +161,7 @@ class _Exchange:
             task.add_done_callback(partial(self._on_cancelled, call_id))
             task.cancel()
 
-    def _on_cancelled(self, call_id: int, task: "asyncio.Task[None]") -> None:
+    def _on_cancelled(self, call_id: int, task: asyncio.Task[None]) -> None:
         self._cancelled.remove(task)
         if self._running.get(call_id) is task:  # otherwise it has finished after all
             del self._running[call_id]

@@ -112,7 +112,7 @@ def parse_exec_form(text: str) -> list[str] | None:
         return None
     try:
         words = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None  # a shell command may start with `[`
     if not all(isinstance(word, str) for word in words):
         raise ValueError("a JSON array must contain only strings")

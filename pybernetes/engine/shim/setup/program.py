@@ -28,7 +28,7 @@ def find(name: str, env: Mapping[str, str]) -> str:
     for path in _candidates(name, env):
         try:
             _require_executable(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError as error:
             cause = error

@@ -46,7 +46,7 @@ class ResolvedFile(NamedTuple):
             raise failure(errno.ENOENT)
         return self.status_if_exists
 
-    def parent(self) -> "ResolvedFile":
+    def parent(self) -> ResolvedFile:
         """Return the directory of a file that is not a mount point. Raises OSError."""
         path = self.path.rpartition(b"/")[0]
         host_path = self.host_path.rpartition(b"/")[0] or b"/"

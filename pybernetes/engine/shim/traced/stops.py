@@ -184,7 +184,7 @@ class StopLoop:
                 return
         except OSError as error:
             action = -(error.errno or errno.EIO)
-        except (OverflowError, ValueError):  # an address or a path that no call accepts
+        except OverflowError, ValueError:  # an address or a path that no call accepts
             action = -errno.EFAULT
         thread.repetitions = 0
         if isinstance(action, int):
@@ -252,7 +252,7 @@ def _is_adopted_process(tid: int) -> bool:
     try:
         with open(f"/proc/{tid}/status", "rb") as file:
             status = parse_status(os.fsdecode(file.read()))
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     is_leader = status.get("Tgid") == str(tid)
     return is_leader and status.get("PPid") == str(os.getpid())

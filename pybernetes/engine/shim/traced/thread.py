@@ -75,7 +75,7 @@ NO_BUFFER = ArgumentBuffer(address=0, size=0)
 class PathContext:
     """What only the tracer knows about a process's paths. The process's threads share it."""
 
-    def __init__(self, parent: "PathContext | None") -> None:
+    def __init__(self, parent: PathContext | None) -> None:
         self.chroot: bytes = parent.chroot if parent else b""
         """The process's root directory, as a path of the container."""
         self.opened_through: dict[int, bytes] = dict(parent.opened_through) if parent else {}
@@ -98,7 +98,7 @@ class Thread:
     The constructor adds the thread to `all_threads`, which it shares with its parent.
     """
 
-    def __init__(self, tid: int, parent: "Thread | None" = None) -> None:
+    def __init__(self, tid: int, parent: Thread | None = None) -> None:
         self.tid = tid
         self.pid = tid
         self.all_threads: dict[int, Thread] = parent.all_threads if parent else {}

@@ -125,7 +125,7 @@ class Connections:
             connection = self._take_idle(destination) or await self._connect(destination)
             try:
                 return await connection.send(call)
-            except (Disconnected, Unavailable):
+            except Disconnected, Unavailable:
                 # A server may close an idle connection at any time. Only that is worth a retry.
                 was_closed_while_idle = connection.was_pooled and not connection.has_response
                 if not was_closed_while_idle:
@@ -178,7 +178,7 @@ class Connections:
 
 
 @asynccontextmanager
-async def connect_external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
+async def connect_external(upstream: Upstream) -> AsyncGenerator[Pipe]:
     """Connect to a host outside the cluster, through the environment's HTTP proxy if it has one.
 
     Raises OSError, Disconnected, Unavailable.

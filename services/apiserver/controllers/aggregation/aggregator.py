@@ -1,6 +1,5 @@
 """Runs the APIService controllers. Code for extension API servers is loaded on demand."""
 
-
 import asyncio
 
 from .parts import Parts

@@ -259,7 +259,7 @@ class ExtensionServers:
         """
         try:
             document: Json = unmarshal(orjson.loads(await self._get(spec, path, accept)), shape)
-        except (ApiError, ValueError):
+        except ApiError, ValueError:
             return {}
         return document
 

@@ -1,7 +1,7 @@
 """Finds the admission webhooks or policies whose rules match a request, and caches the result."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
@@ -26,11 +26,8 @@ class HasMatcher(Protocol):
         ...
 
 
-H = TypeVar("H", bound=HasMatcher)
-
-
 @dataclass(frozen=True, slots=True)
-class Invocation(Generic[H]):
+class Invocation[H: HasMatcher]:
     """A webhook or policy whose rules match a request. Its selectors may still exclude it."""
 
     hook: H
@@ -38,7 +35,7 @@ class Invocation(Generic[H]):
     """The resource and version in which the hook receives the object."""
 
 
-class HookIndex(Generic[H]):
+class HookIndex[H: HasMatcher]:
     """Webhooks or policies in the order in which they run."""
 
     def __init__(self, hooks: Sequence[H], is_exempt: Callable[[Resource], bool]) -> None:

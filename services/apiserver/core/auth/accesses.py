@@ -5,7 +5,6 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinf
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.errors import BadRequest
@@ -20,8 +19,6 @@ from .grants import Access
 SELECTOR_VERBS = frozenset({"list", "watch", "deletecollection"})
 """Verbs whose selectors are part of the authorization attributes."""
 _NAME_FIELD = "metadata.name"
-
-T = TypeVar("T")
 
 
 def access_to(
@@ -67,7 +64,7 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     return replace(access, fields=FieldSelector(terms), labels=Selector(requirements)), errors
 
 
-def _requirements(
+def _requirements[T](
     attributes: Json, key: str, parse: Callable[[str | Json], Sequence[T]], errors: list[str]
 ) -> tuple[T, ...]:
     """Return the valid requirements of a selector. If there are others, append to `errors`.
@@ -81,7 +78,7 @@ def _requirements(
     for part in parts:
         try:
             valid += parse(part)
-        except (BadRequest, ValueError):
+        except BadRequest, ValueError:
             has_invalid = True
     if has_invalid:
         extent = "partially ignored" if valid else "ignored"

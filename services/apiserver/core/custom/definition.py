@@ -39,7 +39,7 @@ class Names:
     categories: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, names: Mapping[str, Any]) -> "Names":
+    def of(cls, names: Mapping[str, Any]) -> Names:
         """Read `spec.names` or `status.acceptedNames`."""
         return cls(
             plural=names.get("plural") or "",
@@ -93,7 +93,7 @@ class Definition:
         "versions",
     )
 
-    def __init__(self, raw: bytes, revision: int, previous: "Definition | None" = None) -> None:
+    def __init__(self, raw: bytes, revision: int, previous: Definition | None = None) -> None:
         """Parse a CRD as stored at `revision`. `previous` is its previous revision, if any."""
         tree: Json = orjson.loads(raw)
         metadata = tree["metadata"]
@@ -168,7 +168,7 @@ class Definition:
         return next(version for version in self.versions if version.is_stored)
 
     @property
-    def objects(self) -> "Versions":
+    def objects(self) -> Versions:
         """The compiled schemas and the conversion for this CRD's objects, built on first use."""
         if self._objects is None:
             self._objects = Versions(self.tree()["spec"], self.converter)

@@ -41,7 +41,7 @@ class _Result:
     errors: list[Cause] = field(default_factory=list)
     score: int = 0
 
-    def add(self, other: "_Result") -> None:
+    def add(self, other: _Result) -> None:
         self.errors += other.errors
         self.score += other.score
 

@@ -68,7 +68,7 @@ class _Abort(Exception):
 class _Location(NamedTuple):
     """Where a value is within the object. The location of the root is None."""
 
-    parent: "_Location | None"
+    parent: _Location | None
     step: str | int
     """The value's key or index in its parent: `"replicas"` or `0`."""
     segment: str
@@ -90,10 +90,10 @@ class _Node:
 
     schema: Json
     rules: tuple[Rule, ...]
-    properties: Mapping[str, "_Node"]
-    additional: "_Node | None"
+    properties: Mapping[str, _Node]
+    additional: _Node | None
     """The node for `additionalProperties`, which describes the values of a map."""
-    items: "_Node | None"
+    items: _Node | None
 
     @property
     def type(self) -> str:

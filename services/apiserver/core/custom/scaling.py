@@ -30,7 +30,7 @@ class Paths:
     selector: str = ""
 
     @classmethod
-    def of(cls, scale: Json) -> "Paths":
+    def of(cls, scale: Json) -> Paths:
         """Read `subresources.scale`."""
         return cls(
             scale["specReplicasPath"],

@@ -57,7 +57,7 @@ class WebhookConverter(Protocol):
         """Records stored objects that could not be converted."""
         ...
 
-    async def convert(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
+    async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Have the webhook convert objects of one CRD to one version, and cache the results."""
         ...
 
@@ -66,7 +66,7 @@ class Unconverted(MissingInput):
     """An object needs webhook conversion: call `fetch`, then retry."""
 
     def __init__(
-        self, versions: "Versions", obj: Json, target_version: str, converter: WebhookConverter
+        self, versions: Versions, obj: Json, target_version: str, converter: WebhookConverter
     ) -> None:
         super().__init__(f"not converted to {target_version}")
         self.versions = versions

@@ -15,7 +15,7 @@ borrowing is computed on demand, not every ten seconds.
 import math
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -27,13 +27,12 @@ WIDTH_MAX = 10
 WIDTH_SHARE = 0.15
 """The largest fraction of a level's seats that one request can take, if the level has queues."""
 
-T = TypeVar("T")
 
 SHARES_DEFAULT: Final = 30
 
 
 @dataclass(slots=True)
-class _Queue(Generic[T]):
+class _Queue[T]:
     """A FIFO queue that a few flows share."""
 
     requests: list[tuple[T, int]]
@@ -46,7 +45,7 @@ class _Queue(Generic[T]):
     """The seats served so far; the queue with the lowest is dispatched next."""
 
 
-class Level(Generic[T]):
+class Level[T]:
     """A PriorityLevelConfiguration with its seats in use and its queues of requests (T)."""
 
     def __init__(self, tree: Json, seats: int) -> None:
@@ -135,15 +134,15 @@ class Level(Generic[T]):
         return hand
 
 
-def _length(queue: _Queue[T]) -> int:
+def _length[T](queue: _Queue[T]) -> int:
     return len(queue.requests)
 
 
-def _virtual_time_of(queue: _Queue[T]) -> float:
+def _virtual_time_of[T](queue: _Queue[T]) -> float:
     return queue.virtual_time
 
 
-def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
+def levels_of[T](objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
     """Build the levels by name, dividing the seats by nominalConcurrencyShares."""
     configs = list(objects)
     shares = [_shares(config) for config in configs]
@@ -154,7 +153,7 @@ def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
     }
 
 
-def can_dispatch(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
+def can_dispatch[T](level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
     """Return whether a level can dispatch a request now, possibly on borrowed seats."""
     needed = level.used + width
     # An idle level always runs one request, however wide it is.

@@ -331,6 +331,6 @@ def _validate_time_zone(zone: str | None, field: str) -> Causes:
 
     try:
         zoneinfo.ZoneInfo(zone)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         if zone.lower() != "local":  # "local" was reported above
             yield checks.invalid(field, zone, f"unknown time zone {zone}")

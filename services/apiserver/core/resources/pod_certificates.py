@@ -148,7 +148,7 @@ def _validate_stub_request(der: bytes) -> Causes:
         return
     try:
         request = x509.load_der_x509_csr(der)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         yield checks.invalid_unshown(_STUB_REQUEST_PATH, "must be a valid PKCS#10 CSR")
         return
     key = issued_certificates.public_key(request)

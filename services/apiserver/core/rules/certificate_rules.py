@@ -32,7 +32,7 @@ def request_fault(pem: bytes) -> str:
     # Parse the whole text and not only `block`, because the signer and admission do so too.
     try:
         is_signed = x509.load_pem_x509_csr(pem).is_signature_valid
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return "x509: malformed certificate request"
     return "" if is_signed else "x509: signature verification failure"
 

@@ -77,7 +77,7 @@ def public_key(signed: "x509.Certificate | x509.CertificateSigningRequest") -> o
     try:
         with warnings.catch_warnings(action="ignore"):  # about deprecated key types
             return signed.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return None
 
 

@@ -42,7 +42,7 @@ class Encoding(Protocol):
         """The bytes between two items of a list."""
         ...
 
-    def encode_item(self, entry: "Entry") -> bytes:
+    def encode_item(self, entry: Entry) -> bytes:
         """Encode an object as a list item."""
         ...
 
@@ -117,11 +117,11 @@ class Entry:
             forms[name] = encoded
         return encoded
 
-    def bare(self) -> "Entry":
+    def bare(self) -> Entry:
         """Return a copy without the cached labels, fields and encodings."""
         return Entry(self.key, self.namespace, self.raw, self.revision, self._fields_of)
 
-    def at(self, revision: int) -> "Entry":
+    def at(self, revision: int) -> Entry:
         """Return the same object with a later resourceVersion."""
         raw = with_version(without_version(self.raw), revision)
         later = Entry(self.key, self.namespace, raw, revision, self._fields_of)

@@ -47,7 +47,7 @@ class Event:
         """
         return EVENT_BYTES + (len(self.previous.raw) if self.previous else 0)
 
-    def bare(self) -> "Event":
+    def bare(self) -> Event:
         """Return a copy without the objects' cached labels, fields and encodings."""
         entry = self.entry
         previous = self.previous

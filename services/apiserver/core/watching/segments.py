@@ -58,7 +58,7 @@ class Segment:
         """Return whether `deflated` is cached."""
         return encoding in self._deflated
 
-    def between(self, first: int, last: int) -> "Segment":
+    def between(self, first: int, last: int) -> Segment:
         """Return a slice of the segment."""
         return Segment(self.keys[first:last], self.entries[first:last])
 

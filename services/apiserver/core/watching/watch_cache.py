@@ -51,7 +51,7 @@ class Delivery:
             self._frame = json_line(self.type, self.entry.raw)
         return self._frame
 
-    def form(self, name: str, make: Callable[["Delivery"], bytes]) -> bytes:
+    def form(self, name: str, make: Callable[[Delivery], bytes]) -> bytes:
         """Return the event in another encoding, built once and shared by all watchers."""
         forms = self._forms
         if forms is None:

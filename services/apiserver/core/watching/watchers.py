@@ -9,7 +9,7 @@ a node agent's watch of its pods. Groups with a pin are indexed by it.
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import field
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -26,11 +26,8 @@ class Member(Protocol):
         ...
 
 
-W = TypeVar("W", bound=Member)
-
-
 @dataclass(slots=True)
-class Group(Generic[W]):
+class Group[W: Member]:
     """Watchers of equal selections."""
 
     selection: Selection
@@ -38,7 +35,7 @@ class Group(Generic[W]):
     """The watchers by their `id()`."""
 
 
-class Watchers(Generic[W]):
+class Watchers[W: Member]:
     """The watchers of one resource."""
 
     def __init__(self) -> None:

@@ -34,7 +34,7 @@ def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> l
         shape = of_type(type_)
         comparison = apply.compare(shape, last_applied, live)
         unchanged = fieldsets.difference(apply.fields_of(shape, last_applied), comparison.changed)
-    except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
+    except ValueError, AttributeError, TypeError:  # invalid JSON, or not an object of this kind
         return conflicts
     # kubectl may take over the last-applied fields that were neither changed nor removed since.
     allowed = set(fieldsets.paths(fieldsets.difference(unchanged, comparison.removed)))

@@ -213,7 +213,7 @@ def _pop_annotation(annotations: Json, key: str) -> Any:
     """Pop an annotation and parse it as JSON; None if it is malformed."""
     try:
         return json.loads(annotations.pop(key, "null"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -234,7 +234,7 @@ def decode_body(body: bytes, media_type: str, *, is_response: bool = False) -> A
         if "yaml" in media_type:
             return yaml_values.load(body)
         return orjson.loads(body)
-    except (ValueError, wire.WireError):
+    except ValueError, wire.WireError:
         return None
 
 

@@ -39,14 +39,14 @@ class History:
     removed: TimedCounts = ()
     """How many replicas each scale-down removed."""
 
-    def with_recommendation(self, replicas: int, now: datetime, window_s: float) -> "History":
+    def with_recommendation(self, replicas: int, now: datetime, window_s: float) -> History:
         """Return the history with a new recommendation, and none older than the window."""
         recent = _entries_within(self.recommendations, now, window_s)
         return History(
             recommendations=(*recent, (now, replicas)), added=self.added, removed=self.removed
         )
 
-    def with_scale_event(self, change: int, now: datetime, period_s: float) -> "History":
+    def with_scale_event(self, change: int, now: datetime, period_s: float) -> History:
         """Return the history with a new scale event, and none older than the period.
 
         Kubernetes: `storeScaleEvent`.

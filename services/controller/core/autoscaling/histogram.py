@@ -59,11 +59,11 @@ class Histogram:
     since: datetime = _EPOCH
     """The reference time: a sample taken then has weight 1."""
 
-    def plus(self, value: float, sampled_at: datetime) -> "Histogram":
+    def plus(self, value: float, sampled_at: datetime) -> Histogram:
         """Return the histogram with a sample added."""
         return self._with_weight(value, sampled_at, 1.0)
 
-    def minus(self, value: float, sampled_at: datetime) -> "Histogram":
+    def minus(self, value: float, sampled_at: datetime) -> Histogram:
         """Return the histogram with an existing sample removed."""
         return self._with_weight(value, sampled_at, -1.0)
 
@@ -79,7 +79,7 @@ class Histogram:
                 break
         return self.buckets.start(index + 1)  # the end of the bucket that reached the threshold
 
-    def _with_weight(self, value: float, sampled_at: datetime, weight: float) -> "Histogram":
+    def _with_weight(self, value: float, sampled_at: datetime, weight: float) -> Histogram:
         histogram = self
         if (sampled_at - self.since) / HALF_LIFE > EXPONENT_MAX:
             histogram = self._rebased(sampled_at)
@@ -90,7 +90,7 @@ class Histogram:
             del weights[index]
         return replace(histogram, weights=weights)
 
-    def _rebased(self, sampled_at: datetime) -> "Histogram":
+    def _rebased(self, sampled_at: datetime) -> Histogram:
         """Return the same histogram with its reference time shifted towards `sampled_at`."""
         half_lives = math.floor((sampled_at - self.since) / HALF_LIFE)
         scaled = {index: weight * 2.0**-half_lives for index, weight in self.weights.items()}

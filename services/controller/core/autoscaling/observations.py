@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from datetime import datetime
-from typing import TypeVar
 
 from pybernetes.api.core_v1 import ContainerStateTerminated, Pod
 from pybernetes.api.metrics_v1beta1 import PodMetrics
@@ -11,8 +10,6 @@ from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
 
 from .recommender import Peak, Usage, needed_after_oom, with_memory
-
-T = TypeVar("T")
 
 ContainerKey = tuple[str, str]
 """The uid of a pod, and the name of a container."""
@@ -119,7 +116,7 @@ class _HistoryBuilder:
         )
 
 
-def _entries_of_pods(
+def _entries_of_pods[T](
     pod_uids: set[str], by_container: Mapping[ContainerKey, T]
 ) -> dict[ContainerKey, T]:
     return {(uid, name): value for (uid, name), value in by_container.items() if uid in pod_uids}

@@ -48,7 +48,7 @@ class Usage:
     last: datetime | None = None
     samples: int = 0
 
-    def with_cpu(self, cores: float, sampled_at: datetime) -> "Usage":
+    def with_cpu(self, cores: float, sampled_at: datetime) -> Usage:
         """Return the usage with a CPU sample added."""
         first = min(self.first or sampled_at, sampled_at)
         last = max(self.last or sampled_at, sampled_at)

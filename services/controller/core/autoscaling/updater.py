@@ -170,11 +170,11 @@ def _had_quick_oom(pod: Pod) -> bool:
 
 def _container_recommendation(vpa_json: Json, container: str) -> Mapping[str, Mapping[str, str]]:
     """Return a container's recommendation: `target`, `lowerBound` and `upperBound`, by resource."""
-    recommended = vpa_json["status"]["recommendation"]["containerRecommendations"]
+    recommended: list[Json] = vpa_json["status"]["recommendation"]["containerRecommendations"]
     return next(entry for entry in recommended if entry["containerName"] == container)
 
 
-def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterator[Action]:
+def _resize(pod: Pod, context: UpdateContext, evictions: _Evictions) -> Iterator[Action]:
     """Resize a pod in place; evict it if the API server rejects the resize."""
     recommended = {
         container["name"]: resources for container, resources in context.desired_resources(pod)

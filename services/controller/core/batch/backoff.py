@@ -33,7 +33,7 @@ class Failures:
     succeeded_at: datetime = _NEVER
     """When a pod last succeeded. Only the failures after that count as consecutive."""
 
-    def with_pod(self, spec: JobSpec, pod: Pod) -> "Failures":
+    def with_pod(self, spec: JobSpec, pod: Pod) -> Failures:
         """Return the failures updated with a pod's result, if the pod has finished.
 
         Kubernetes: `newBackoffRecord`.

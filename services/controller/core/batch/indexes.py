@@ -6,9 +6,8 @@ Source: Kubernetes pkg/controller/job/indexed_job_utils.go.
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
-Ranges: TypeAlias = tuple[tuple[int, int], ...]
+type Ranges = tuple[tuple[int, int], ...]
 """The first and last index of each range, sorted; ranges neither overlap nor touch."""
 
 

@@ -44,7 +44,7 @@ def zone_of(name: str | None) -> tzinfo:
 
     try:
         return ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ValueError(f"unknown time zone {name}") from None
 
 

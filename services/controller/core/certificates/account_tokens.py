@@ -7,7 +7,6 @@ signing key.
 
 import base64
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Secret, ServiceAccount
 from pybernetes.machinery import well_known
@@ -42,7 +41,7 @@ class DeletedSecret:
     account: ServiceAccount
 
 
-Observation: TypeAlias = Observed | DeletedSecret
+type Observation = Observed | DeletedSecret
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:

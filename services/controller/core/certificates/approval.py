@@ -116,7 +116,7 @@ def _was_issued_before(request: CertificateSigningRequest, ca: bytes) -> bool:
         issued_names = previous.extensions.get_extension_for_class(
             x509.SubjectAlternativeName
         ).value
-    except (ValueError, TypeError, InvalidSignature, x509.InvalidVersion, x509.ExtensionNotFound):
+    except ValueError, TypeError, InvalidSignature, x509.InvalidVersion, x509.ExtensionNotFound:
         return False
     csr = requests.parse(request)
     requested = set(requests.subject_alt_names(csr) or ())

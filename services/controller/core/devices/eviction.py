@@ -9,7 +9,6 @@ matches every taint, as the API documentation specifies; Kubernetes ignores it h
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime
-from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Pod, PodCondition
 from pybernetes.api.resource_v1 import (
@@ -29,7 +28,7 @@ from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 EVENT_REASON = "DeviceTaintManagerEviction"
 _CONDITION_REASON = "DeletionByDeviceTaintManager"
 
-Taints: TypeAlias = Mapping[DeviceId, tuple[DeviceTaint, ...]]
+type Taints = Mapping[DeviceId, tuple[DeviceTaint, ...]]
 """Taints by device, which is identified by (driver, pool, device name)."""
 
 

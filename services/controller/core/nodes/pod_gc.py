@@ -5,7 +5,6 @@ Source: Kubernetes pkg/controller/podgc/gc_controller.go.
 
 from collections.abc import Iterator
 from datetime import datetime, timedelta
-from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Node, Pod, PodStatus
 from pybernetes.machinery.conditions import is_ready
@@ -47,7 +46,7 @@ class TerminatedPods:
     threshold: int = TERMINATED_MAX
 
 
-Observation: TypeAlias = Observed | TerminatedPods
+type Observation = Observed | TerminatedPods
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:

@@ -7,7 +7,6 @@ Differs: if several PDBs select a pod, all of them are updated, not just one.
 
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.meta_v1 import Condition
@@ -61,7 +60,7 @@ class DisruptedPod:
     now: datetime
 
 
-Observation: TypeAlias = Observed | DisruptedPod
+type Observation = Observed | DisruptedPod
 
 
 class _ScaleError(Exception):

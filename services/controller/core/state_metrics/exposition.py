@@ -4,7 +4,7 @@ prometheus_client is not used here: it builds the whole response in memory, in o
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from pybernetes.formats.prometheus import escape_label
 from pybernetes.primitives.dataclass import dataclass
@@ -15,7 +15,6 @@ from ..actions import Object
 CHUNK_STEPS: Final = 1_000
 """Objects visited plus series written per chunk: about a millisecond of work."""
 
-T = TypeVar("T", bound=Object)
 
 Samples = Mapping[tuple[str, ...], float]
 """The samples of one object in one family. Maps the values of `Family.labels` to a number.
@@ -25,7 +24,7 @@ For example, with the label `phase`: `{("Running",): 1, ("Failed",): 0}`.
 
 
 @dataclass(frozen=True)
-class Family(Generic[T]):
+class Family[T: Object]:
     """A metric family: a counter if its name ends in `_total`, otherwise a gauge."""
 
     name: str
@@ -36,7 +35,7 @@ class Family(Generic[T]):
 
 
 @dataclass(frozen=True)
-class Table(Generic[T]):
+class Table[T: Object]:
     """The families of one kind."""
 
     kind: type[T]
@@ -46,7 +45,7 @@ class Table(Generic[T]):
     has_uid_label: bool = False
 
 
-def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
+def render[T: Object](table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
     """Yield the table's families in chunks of bounded work. A chunk may be empty."""
     for family in table.families:
         type_ = "counter" if family.name.endswith("_total") else "gauge"

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from pybernetes.machinery import quantity
 
 from ..actions import Object
-from .exposition import Family, Samples, T
+from .exposition import Family, Samples
 
 OWNER_LABELS: Final = ("owner_kind", "owner_name", "owner_is_controller")
 
@@ -37,7 +37,7 @@ class Condition(Protocol):
         ...
 
 
-def number(name: str, help: str, read: Callable[[T], int | None]) -> Family[T]:
+def number[T: Object](name: str, help: str, read: Callable[[T], int | None]) -> Family[T]:
     """Return a metric whose value is `read(obj)`. An object has no series if that is None."""
 
     def samples_of(obj: T) -> Samples:
@@ -70,10 +70,11 @@ def condition(conditions: Iterable[Condition], type_: str) -> Samples:
 
 def owners(obj: Object) -> Samples:
     """Return a series per owner. An object without owners has one with empty labels."""
-    return {
+    series: Samples = {
         (owner.kind, owner.name, boolean(owner.controller)): 1
         for owner in obj.metadata.owner_references
-    } or {("", "", ""): 1}
+    }
+    return series or {("", "", ""): 1}
 
 
 def resources(amounts: Mapping[str, str]) -> Iterator[tuple[str, str, float]]:

@@ -7,7 +7,6 @@ Source: Kubernetes pkg/controller/replicaset (deletion order, burst limit, statu
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import TypeAlias
 
 import msgspec
 
@@ -44,7 +43,7 @@ BURST_REPLICAS = 500
 FAILURE = "ReplicaFailure"
 """The condition that is set when creating or deleting pods fails."""
 
-Owner: TypeAlias = ReplicaSet | ReplicationController
+type Owner = ReplicaSet | ReplicationController
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ state. `rollback_evidence` decides what counts as a failure, and `rollback_actio
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -66,7 +66,7 @@ STEADY_S: Final = 15
 URGENT_BACKOFF_MAX: Final = timedelta(minutes=5)
 """The longest backoff if the good revision is down, or the release's configuration has changed."""
 
-Workload: TypeAlias = Deployment | StatefulSet | DaemonSet
+type Workload = Deployment | StatefulSet | DaemonSet
 
 
 @dataclass(frozen=True, slots=True)

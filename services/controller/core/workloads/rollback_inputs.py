@@ -32,7 +32,7 @@ class Reference(NamedTuple):
     key: str = ""
 
     @property
-    def whole(self) -> "Reference":
+    def whole(self) -> Reference:
         """The reference to the whole object, without the key."""
         return Reference(self.kind, self.name)
 

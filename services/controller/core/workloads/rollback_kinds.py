@@ -6,7 +6,6 @@ become a `Revision` here.
 
 from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -32,7 +31,7 @@ from .rollback_inputs import Inputs
 from .rollout import by_creation
 from .templates import without_hash
 
-KindObserved: TypeAlias = deployment.Observed | statefulset.Observed | daemonset.Observed
+type KindObserved = deployment.Observed | statefulset.Observed | daemonset.Observed
 
 
 def translate(

@@ -196,7 +196,7 @@ def int_annotation(rs: ReplicaSet, key: str) -> int | None:
     """Return an annotation as an integer; None if it is missing or invalid."""
     try:
         return int(rs.metadata.annotations[key])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

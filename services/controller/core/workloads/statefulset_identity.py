@@ -66,7 +66,7 @@ def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
     """
     template = version.template
     name = pod_name(owner, ordinal)
-    spec = tree_of(template.spec) | {"hostname": name}
+    spec: Json = tree_of(template.spec) | {"hostname": name}
     spec.pop("subdomain", None)
     if owner.spec.service_name:
         spec["subdomain"] = owner.spec.service_name

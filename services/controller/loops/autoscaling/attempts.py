@@ -32,7 +32,7 @@ class Attempts:
                 await self._evict(action, record_write)
             else:
                 await self._perform(action, record_write)
-        except (errors.Unavailable, errors.Timeout):
+        except errors.Unavailable, errors.Timeout:
             raise
         except errors.ApiError as error:
             if not isinstance(action, TryPatch | TryEvict):

@@ -60,7 +60,7 @@ class HpaObserver:
         readings: Sequence[Reading] = ()
         try:
             scale = await self._scales.get(hpa.metadata.namespace, hpa.spec.scale_target_ref)
-        except (errors.Unavailable, errors.Timeout):
+        except errors.Unavailable, errors.Timeout:
             raise
         except errors.ApiError as api_error:
             scale_error = api_error.message

@@ -70,7 +70,7 @@ class VpaObserver:
         error = ""
         try:
             selector, replicas = await self._scales.pods(namespace, target)
-        except (errors.Unavailable, errors.Timeout):
+        except errors.Unavailable, errors.Timeout:
             raise
         except errors.ApiError as api_error:
             error = f"Cannot read targetRef. Reason: {api_error.message}"

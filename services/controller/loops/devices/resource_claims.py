@@ -5,7 +5,6 @@ One work queue holds the keys of both pods and claims. The decisions are in
 """
 
 from collections.abc import Iterator
-from typing import TypeAlias
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
@@ -19,9 +18,9 @@ from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .observing import Observer
 
-QueueKey: TypeAlias = tuple[str, str, str]
+type QueueKey = tuple[str, str, str]
 """The plural, namespace and name of a pod or ResourceClaim."""
-Observation: TypeAlias = pod_claims.Observed | claims.Observed
+type Observation = pod_claims.Observed | claims.Observed
 PODS = Pod.resource.plural
 
 

@@ -113,7 +113,7 @@ async def _list_contents(
             continue
         try:
             remaining = await client.list_raw(resource, namespace_name)
-        except (errors.NotFound, errors.Unavailable, errors.Timeout):
+        except errors.NotFound, errors.Unavailable, errors.Timeout:
             raise  # NotFound: a CRD has changed, and another version may serve the objects
         except errors.ApiError as error:
             failures.append(error.message)

@@ -5,7 +5,6 @@ become stale.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Pod, PodTemplateSpec
@@ -22,7 +21,7 @@ from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .scales import Scales
 
-ObjectKey: TypeAlias = tuple[str, str, str]
+type ObjectKey = tuple[str, str, str]
 """Plural, namespace and name."""
 
 PODS = Pod.resource.plural

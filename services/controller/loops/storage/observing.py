@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.client.kinds import Key, T, key_of
+from pybernetes.client.kinds import Key, Kind, key_of
 from pybernetes.contracts import local_volumes
 from pybernetes.machinery import errors
 from pybernetes.rules import volumes
@@ -164,7 +164,7 @@ class Observer:
         pv = self.pv_cache.get("", source_pvc.spec.volume_name) if source_pvc else None
         return sources.stored_in(source_pvc, pv)
 
-    async def _get_live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
+    async def _get_live[T: Kind](self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Read from the API server: acting on a stale cache miss could lose data."""
         try:
             return await self._client.get(kind, name, namespace)

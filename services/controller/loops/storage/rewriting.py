@@ -92,7 +92,7 @@ class Rewriter:
                 self._on_progress()
         return ""
 
-    async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
+    async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata]]:
         """Yield, page by page, the objects that still need a rewrite."""
         resume_after = self._last_rewritten_key
         kind = metadata_type(resource)

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.client.kinds import T, key_of
+from pybernetes.client.kinds import Kind, key_of
 from pybernetes.machinery import errors
 from pybernetes.rules import volumes
 
@@ -84,11 +84,11 @@ class Snapshots:
         informer.add_index("related", _related_keys)
         informer.add_handler(self._snapshot_object_changed)
 
-    def _get(self, kind: type[T], namespace: str, name: str) -> T | None:
+    def _get[T: Kind](self, kind: type[T], namespace: str, name: str) -> T | None:
         informer = self._informer_by_kind.get(kind)
         return None if informer is None else informer.get(namespace, name)
 
-    def _find_related(self, kind: type[T], index_key: str) -> list[T]:
+    def _find_related[T: Kind](self, kind: type[T], index_key: str) -> list[T]:
         """Return the objects of a kind for which `_related_keys` yields `index_key`."""
         informer = self._informer_by_kind.get(kind)
         return [] if informer is None else informer.by_index("related", index_key)

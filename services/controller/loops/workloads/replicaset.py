@@ -1,7 +1,5 @@
 """Wires up the ReplicaSet and ReplicationController controllers, which share one reconciler."""
 
-from typing import TypeVar
-
 from pybernetes.api.apps_v1 import ReplicaSet
 from pybernetes.api.core_v1 import Pod, ReplicationController
 from pybernetes.client.informer import Informer
@@ -13,8 +11,6 @@ from ...core import pods
 from ...core.workloads import replicaset
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
-
-Owner = TypeVar("Owner", ReplicaSet, ReplicationController)
 
 
 def replicasets(context: ControllerContext, config: Config) -> Loop:
@@ -30,7 +26,7 @@ def replicationcontrollers(context: ControllerContext, config: Config) -> Loop:
     )
 
 
-def _replica_controller(
+def _replica_controller[Owner: (ReplicaSet, ReplicationController)](
     context: ControllerContext, config: Config, name: str, component: str, owners: Informer[Owner]
 ) -> Loop:
     """Build the controller for the kind in `owners`; `component` is the source of its Events.

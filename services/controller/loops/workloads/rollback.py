@@ -154,7 +154,7 @@ class Rollbacks:
                 # A Deployment's pods are created by the ReplicaSet controller, so impersonate it.
                 user = user_of("replicaset") if isinstance(owner, Deployment) else None
                 await client.with_options(user=user).create(write.kind, write.tree, meta.namespace)
-        except (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Conflict):
+        except errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Conflict:
             raise  # transient, so it does not tell whether admission accepts the write
         except errors.ApiError as error:
             return error

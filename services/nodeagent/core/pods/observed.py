@@ -138,7 +138,7 @@ class Observed:
         runs = self.runs.get(name)
         return runs[-1] if runs else None
 
-    def with_times(self, convert: Callable[[datetime], datetime]) -> "Observed":
+    def with_times(self, convert: Callable[[datetime], datetime]) -> Observed:
         """Return a copy with every timestamp converted."""
         sandbox = self.sandbox
         if sandbox is not None and sandbox.created_at is not None:
@@ -156,7 +156,7 @@ class Observed:
         }
         return Observed(sandbox, runs)
 
-    def since(self, start: datetime | None) -> "Observed":
+    def since(self, start: datetime | None) -> Observed:
         """Return a copy without the runs that started before `start`."""
         if start is None:
             return self
@@ -166,7 +166,7 @@ class Observed:
         }
         return Observed(self.sandbox, {name: runs for name, runs in recent.items() if runs})
 
-    def with_runs(self, runs: Iterable[ContainerRun]) -> "Observed":
+    def with_runs(self, runs: Iterable[ContainerRun]) -> Observed:
         """Return a copy in which these runs are added, or replace those of the same attempt.
 
         Only the last two attempts of each container are kept.
@@ -177,7 +177,7 @@ class Observed:
             merged[run.name] = tuple(by_attempt[attempt] for attempt in sorted(by_attempt)[-2:])
         return Observed(self.sandbox, merged)
 
-    def without(self, name: str, attempt: int) -> "Observed":
+    def without(self, name: str, attempt: int) -> Observed:
         """Return a copy without one run."""
         remaining = tuple(run for run in self.runs.get(name, ()) if run.attempt != attempt)
         others = {container: runs for container, runs in self.runs.items() if container != name}

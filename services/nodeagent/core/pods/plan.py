@@ -109,7 +109,7 @@ class Plan:
     ending: PodFailure | None = None
     """Why the node is terminating the pod, if it is."""
 
-    def during(self, in_progress: "Plan") -> "Plan":
+    def during(self, in_progress: Plan) -> Plan:
         """Return this plan, adjusted for reporting a status while an earlier plan is in progress.
 
         Until the earlier plan is complete, the status never shows the pod as ended. A container

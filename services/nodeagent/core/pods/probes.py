@@ -59,7 +59,7 @@ class Verdict:
     successes: int = 0
     failures: int = 0
 
-    def with_result(self, probe: Probe, *, success: bool) -> "Verdict":
+    def with_result(self, probe: Probe, *, success: bool) -> Verdict:
         """Return the verdict after one more result; it changes only at a threshold.
 
         Kubernetes: `doProbe`.

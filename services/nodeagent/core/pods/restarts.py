@@ -39,7 +39,7 @@ class Backoff:
     delay_s: int = 0
     max_s: int = BACKOFF_MAX_S
 
-    def after(self, run: ContainerRun, image: str = "") -> "Backoff":
+    def after(self, run: ContainerRun, image: str = "") -> Backoff:
         """Return the backoff that applies after `run` is restarted with `image`.
 
         The delay doubles. It starts over if the run lasted long, or if it used another image.

@@ -12,7 +12,7 @@ class DiskUsage(NamedTuple):
     bytes: int = 0
     inodes: int = 0
 
-    def plus(self, other: "DiskUsage") -> "DiskUsage":
+    def plus(self, other: DiskUsage) -> DiskUsage:
         return DiskUsage(self.bytes + other.bytes, self.inodes + other.inodes)
 
 

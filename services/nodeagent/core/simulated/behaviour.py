@@ -150,10 +150,10 @@ class Behaviour:
     load: int | None = None
     """The index of the rule whose total CPU `load` this pod shares; if None, `cpu` applies."""
     logs: str = ""
-    containers: tuple[tuple[Rule, "Behaviour"], ...] = ()
+    containers: tuple[tuple[Rule, Behaviour], ...] = ()
     """The rules for single containers, each with the behaviour that replaces the pod's."""
 
-    def of(self, name: str, attempt: int | None = None) -> "Behaviour":
+    def of(self, name: str, attempt: int | None = None) -> Behaviour:
         """Return the behaviour of the container `name` after `attempt` restarts.
 
         That is the pod's behaviour, unless a rule selects this container.

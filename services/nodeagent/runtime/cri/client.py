@@ -1,7 +1,7 @@
 """The CRI client, and the listing of this node's resources in the runtime."""
 
 from collections.abc import Awaitable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import orjson
@@ -18,7 +18,6 @@ from .messages import labels_of, limits_of, run_of
 
 CALL_TIMEOUT_S = 120.0
 """The timeout of a CRI call, as in the kubelet."""
-T = TypeVar("T")
 RpcError = grpc.aio.AioRpcError
 
 
@@ -100,7 +99,7 @@ class CriClient:
         return bool(info_of(response.info)["runtimeSpec"]["process"].get("terminal"))
 
 
-async def checked_call(reason: str, call: Awaitable[T]) -> T:
+async def checked_call[T](reason: str, call: Awaitable[T]) -> T:
     """Await an RPC; raise StartError with `reason` if it fails."""
     try:
         return await call

@@ -40,7 +40,7 @@ class Logs:
 
     async def read(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         """Yield a log's lines, or the last `tail`; with `follow`, until the container exits."""
         with closing(LogReader(self._path(uid, name, attempt), tail)) as reader:
             if not follow:

@@ -259,7 +259,7 @@ class CriRuntime(ContainerRuntime):
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         return self._logs.read(uid, name, attempt, follow=follow, tail=tail)
 
     async def exec(

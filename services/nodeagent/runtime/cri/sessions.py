@@ -7,7 +7,7 @@ stream. Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/remoteco
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import orjson
@@ -65,7 +65,7 @@ class Session:
             self._spdy.send(stream, orjson.dumps({"Width": width, "Height": height}) + b"\n")
             self._writer.write(self._spdy.take())
 
-    async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         """Yield (`stdout` or `stderr`, data) until the process exits."""
         kind_by_stream = {stream: kind for kind, stream in self._streams.items()}
         open_kinds = {"stdout", "stderr", "error"} & set(self._streams)
@@ -146,10 +146,9 @@ class ExecSession(Session):
             await super().close()
 
 
-SessionT = TypeVar("SessionT", bound=Session)
-
-
-async def connect(session_type: type[SessionT], url: str, *, tty: bool, stdin: bool) -> SessionT:
+async def connect[SessionT: Session](
+    session_type: type[SessionT], url: str, *, tty: bool, stdin: bool
+) -> SessionT:
     """Open a session at the runtime's streaming URL. Raises StartError."""
     parts = urlsplit(url)
     path = f"{parts.path}?{parts.query}" if parts.query else parts.path

@@ -335,7 +335,7 @@ class DockerRuntime(ContainerRuntime):
 
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         for entry in await self._containers.list({POD: uid, NAME: name, ATTEMPT: str(attempt)}):
             details = await self._containers.show(entry["Id"])
             parser = LogParser(tty=details["Config"]["Tty"])

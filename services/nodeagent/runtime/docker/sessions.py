@@ -62,7 +62,7 @@ class DockerExec:
         self._size = (width, height)
         self._resized.set()
 
-    async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
+    async def output(self) -> AsyncGenerator[tuple[str, bytes]]:
         async with asyncio.TaskGroup() as tasks:
             resizing = tasks.create_task(self._forward_resizes(), name="exec-resize")
             try:

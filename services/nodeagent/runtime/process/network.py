@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pybernetes.linux import mounting, namespaces
 from pybernetes.linux.links import all_links, enable_hairpin
@@ -32,8 +32,6 @@ from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 from . import node_routing
 from .veth import INNER_INTERFACE, BridgePort, OuterEnd, RoutedLink
-
-T = TypeVar("T")
 
 INTERFACE_PREFIX = "pyb"
 NO_BRIDGE = 0
@@ -249,7 +247,7 @@ def unshare_to(path: Path, kind: int, name: str) -> None:
     in_own_thread(_unshare, path, kind, name)
 
 
-def in_namespaces(paths: Sequence[Path], work: Callable[[], T]) -> T:
+def in_namespaces[T](paths: Sequence[Path], work: Callable[[], T]) -> T:
     """Call `work` inside the namespaces at `paths`, propagating its result or OSError."""
 
     def enter() -> T:

@@ -39,7 +39,7 @@ class NodeNetwork:
         self._gateway = IPv4Interface((config.gateway_ip, PREFIX_BITS))
 
     @classmethod
-    def find(cls, config: Config, holder: RootlessNetwork | None) -> "NodeNetwork | None":
+    def find(cls, config: Config, holder: RootlessNetwork | None) -> NodeNetwork | None:
         """Return None if the node uses the host's network, as a rootless one without a holder."""
         can_create = holder is not None or not config.is_rootless
         return cls(config, holder) if config.node_networks and can_create else None

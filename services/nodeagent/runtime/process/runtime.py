@@ -397,7 +397,7 @@ class ProcessRuntime(ContainerRuntime):
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[LogLine]:
         return read_log(PodFiles(self._pods_dir / uid).run(name, attempt), follow=follow, tail=tail)
 
     async def exec(

@@ -2,12 +2,10 @@
 
 import re
 from collections.abc import Iterable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
-
-T = TypeVar("T")
 
 _AUTHORITY: Final = re.compile(rb"([\w.-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::(\d{0,5}))?")
 """Matches a Host header, such as `example.com:8080` or `[::1]`; captures the host and port."""
@@ -23,7 +21,7 @@ def parse_authority(authority: bytes) -> tuple[str, bytes]:
     return host.decode().lower().removesuffix("."), port
 
 
-class HostTable(Generic[T]):
+class HostTable[T]:
     """Values by host name, by `*.suffix`, or for any host (the empty name)."""
 
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:

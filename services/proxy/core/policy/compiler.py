@@ -78,7 +78,7 @@ class _Selection:
     policies: dict[str, Policy] = field(default_factory=dict)
     port_names: Counter[PortName] = field(default_factory=Counter)
     """How many policies need a group for each port name; empty if none has rules."""
-    groups: dict[PortName, "_Group"] = field(default_factory=dict)
+    groups: dict[PortName, _Group] = field(default_factory=dict)
 
 
 @dataclass(slots=True)

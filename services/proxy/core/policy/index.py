@@ -9,14 +9,10 @@ For example, a pod labelled `app=web` has the terms ("app", "web"), ("app", None
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import TypeVar
 
 from pybernetes.machinery.labels import Selector
 
 from .model import Endpoint
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 Term = tuple[str, str | None]
 """A label's key, and its value or None for any."""
@@ -89,14 +85,14 @@ class Index:
             self.selectors_by_address[address].remove(selector)
 
 
-def add_count(counts: Counter[K], key: K, step: int) -> None:
+def add_count[K](counts: Counter[K], key: K, step: int) -> None:
     """Change a count, and remove its key at zero."""
     counts[key] += step
     if not counts[key]:
         del counts[key]
 
 
-def discard(groups: dict[K, set[V]], key: K, value: V) -> None:
+def discard[K, V](groups: dict[K, set[V]], key: K, value: V) -> None:
     """Remove a value from its group, and delete the group once it is empty."""
     if (group := groups.get(key)) is not None:
         group.discard(value)
@@ -119,5 +115,5 @@ def _required_terms(selector: Selector) -> Iterator[list[Term]]:
             yield [(requirement.key, None)]
 
 
-def _count_filed(groups: Mapping[Term, set[V]], terms: list[Term]) -> int:
+def _count_filed[V](groups: Mapping[Term, set[V]], terms: list[Term]) -> int:
     return sum(len(groups.get(term, ())) for term in terms)

@@ -137,7 +137,7 @@ class _Field(NamedTuple):
         """Set the field to a constant. `cursor` encodes any number as a register's four bytes."""
         return nft.constant(cursor(value), RESULT_REGISTER) + self.store(RESULT_REGISTER)
 
-    def prefix(self, length: int, bits: int) -> "_Field":
+    def prefix(self, length: int, bits: int) -> _Field:
         """Return this field of `bits` bits, masked to the first `length` of them."""
         if length == bits:
             return self

@@ -1,17 +1,14 @@
 """Reads the specs of Gateway API objects, and checks references between namespaces."""
 
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
 from .objects import GROUP, GrantSpec, Object
 from .references import Cluster, Invalid
 
-S = TypeVar("S")
 
-
-def convert_spec(tree: object, type_: type[S]) -> S:
+def convert_spec[S](tree: object, type_: type[S]) -> S:
     """Return a part of a spec as its type. Raises Invalid, which names the field."""
     try:
         return msgspec.convert(tree, type_)

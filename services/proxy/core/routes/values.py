@@ -6,14 +6,11 @@ For example, `Reader(annotations)("ssl-redirect", boolean, True)` reads the anno
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from pybernetes.contracts.ingress_annotations import NGINX, checked
 
 from ..gateway import variables
 from .references import Invalid
-
-V = TypeVar("V")
 
 
 class Reader:
@@ -22,7 +19,7 @@ class Reader:
     def __init__(self, annotations: Mapping[str, str]) -> None:
         self._annotations = annotations
 
-    def __call__(
+    def __call__[V](
         self, name: str, convert: Callable[[str], V], default: V, prefix: str = NGINX
     ) -> V:
         """Return an annotation's converted value, or `default` if it is not set. Raises Invalid."""

@@ -44,5 +44,5 @@ class DynamicResourcesForm:
             return 0
         names = (table.names[row] for row in rows.tolist())
         ranks = np.array([ranks_by_node.get(name, 0) for name in names], np.int64)
-        scores: Ints = SCORE_MAX * ranks // max(1, ranks.max(initial=0))
+        scores: Ints = SCORE_MAX * ranks // int(ranks.max(initial=1))
         return scores

@@ -4,7 +4,7 @@ A form must give the same results as its plugin.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from ..framework import PodInfo
 from ..plugins.balanced_allocation import BalancedAllocation
@@ -55,7 +55,7 @@ class ArrayScore(Protocol):
         ...
 
 
-ArrayForm: TypeAlias = ArrayFilter | ArrayScore
+type ArrayForm = ArrayFilter | ArrayScore
 """A plugin that both filters and scores has one form for both."""
 
 _FORMS: Final[dict[type, Callable[[Any], ArrayForm]]] = {

@@ -10,7 +10,6 @@ column remembers its position in that log, so it recomputes only the rows logged
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, ItemsView, Iterable
 from functools import partial
-from typing import TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -23,10 +22,10 @@ from ..framework import NodeInfo
 from ..pod_counts import domain_of
 from ..pod_needs import AMOUNT_MAX
 
-Ints: TypeAlias = npt.NDArray[np.int64]
-Floats: TypeAlias = npt.NDArray[np.float64]
-Flags: TypeAlias = npt.NDArray[np.bool_]
-Scores: TypeAlias = Ints | int
+type Ints = npt.NDArray[np.int64]
+type Floats = npt.NDArray[np.float64]
+type Flags = npt.NDArray[np.bool_]
+type Scores = Ints | int
 """A score for each node, or one score for all of them."""
 
 COLUMNS_MAX = 500

@@ -73,7 +73,7 @@ def allocate(
     search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
     try:
         return search.chosen.allocated if search.run() else search.failure_reason
-    except (_OutOfBudget, RecursionError):
+    except _OutOfBudget, RecursionError:
         return TIMED_OUT
     finally:
         # The node's own allowance is spent first. Only the steps beyond it reduce the pod's budget.

@@ -10,7 +10,7 @@ Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1, pkg/scheduler/ap
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -40,8 +40,6 @@ _TYPE_META: Final = {
     "kind": "KubeSchedulerConfiguration",
 }
 
-A = TypeVar("A", bound=Arguments)
-
 
 class ProfileSettings(msgspec.Struct, frozen=True):
     """The settings of one profile."""
@@ -52,7 +50,7 @@ class ProfileSettings(msgspec.Struct, frozen=True):
     args: Mapping[str, Any] = {}
     """Arguments by plugin name: `Arguments` for a built-in plugin, the raw args for any other."""
 
-    def args_of(self, type_: type[A]) -> A:
+    def args_of[A: Arguments](self, type_: type[A]) -> A:
         """Return the arguments of a built-in plugin, or their defaults if the file has none.
 
         The type selects the plugin: `VolumeBindingArgs` belongs to `VolumeBinding`.

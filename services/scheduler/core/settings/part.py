@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -11,7 +11,6 @@ from pybernetes.machinery.causes import Cause
 
 FieldErrors = Iterator[Cause]
 
-T = TypeVar("T")
 
 _ERROR_PATH = re.compile(r" - at `\$(?P<path>[^`]*)`$")
 """Matches the end of a msgspec error, such as " - at `$.profiles[0].plugins`"."""
@@ -25,7 +24,7 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="came
         yield from ()
 
 
-def decode(tree: Any, type_: type[T], path: str = "") -> T:
+def decode[T](tree: Any, type_: type[T], path: str = "") -> T:
     """Decode a section of the file. Raises ValueError with the path of the invalid field."""
     try:
         return msgspec.convert(tree, type_)

@@ -9,7 +9,7 @@ from pybernetes.engine.client import SHIM, kill_unfinished, shims
 from pybernetes.engine.shim.protocol import RUN
 
 
-def start(run: Path) -> "subprocess.Popen[bytes]":
+def start(run: Path) -> subprocess.Popen[bytes]:
     """Start a sleeping process that has the command line of a shim."""
     run.mkdir(parents=True)
     wait = "import time; print(flush=True); time.sleep(100)"

@@ -54,7 +54,7 @@ async def serving(name: bytes = b"", port: int = 0) -> AsyncIterator[tuple[Serve
 class Peer(asyncio.Protocol):
     """A raw HTTP/2 server that runs a test's callback for each request."""
 
-    def __init__(self, act: Callable[["Peer", int], None]) -> None:
+    def __init__(self, act: Callable[[Peer, int], None]) -> None:
         self.act = act
         self.engine = ngh2.Connection(ngh2.Role.SERVER)
         self.lost = asyncio.Event()

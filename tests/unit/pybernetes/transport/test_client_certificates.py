@@ -30,7 +30,7 @@ class CertificateAuthority:
     """A test CA; with `issuer`, an intermediate CA."""
 
     def __init__(
-        self, directory: Path, name: str, issuer: "CertificateAuthority | None" = None
+        self, directory: Path, name: str, issuer: CertificateAuthority | None = None
     ) -> None:
         self.directory = directory
         self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])

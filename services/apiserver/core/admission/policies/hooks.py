@@ -5,16 +5,13 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/gene
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pybernetes.machinery.resource import Json, Resource
 
 from ... import trees
 from ..invocations import STATIC, HookIndex
 from ..matching import Matcher
-
-E = TypeVar("E")
-"""The type of a compiled policy, which is either validating or mutating."""
 
 _EXEMPT: Final = ("mutatingadmissionpolic", "validatingadmissionpolic")
 """Prefixes of resource names. They end at "polic" to match "policies" and "policybindings"."""
@@ -31,8 +28,8 @@ class Binding:
         self.matcher = None if resources is None else Matcher(resources)
 
 
-class Hook(Generic[E]):
-    """A policy with all its bindings."""
+class Hook[E]:
+    """A policy with all its bindings. `E` is the compiled policy: validating or mutating."""
 
     def __init__(self, tree: Json, bindings: Sequence[Binding], make: Callable[[Json], E]) -> None:
         self.name = trees.name_of(tree)
@@ -50,7 +47,7 @@ class Hook(Generic[E]):
         return self._compile(self._tree)
 
 
-class Hooks(HookIndex[Hook[E]]):
+class Hooks[E](HookIndex[Hook[E]]):
     """The policies that have a binding. The base class finds those that match a request."""
 
     def __init__(

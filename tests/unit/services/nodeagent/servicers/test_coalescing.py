@@ -22,7 +22,7 @@ class Log:
         self.read_count = 0
         self.is_closed = False
 
-    async def follow(self) -> AsyncGenerator[bytes, None]:
+    async def follow(self) -> AsyncGenerator[bytes]:
         try:
             for line in self.lines:
                 self.read_count += 1

@@ -52,7 +52,7 @@ class Harness:
         self.engine.is_leader = False
         self.engine.may_read = False
 
-    async def read(self) -> "asyncio.Task[None]":
+    async def read(self) -> asyncio.Task[None]:
         """Start a read and run it until it blocks."""
         task = asyncio.ensure_future(self.reads.barrier())
         await asyncio.sleep(0)
@@ -66,7 +66,7 @@ class Harness:
         await asyncio.sleep(0)
 
 
-async def is_done(read: "asyncio.Task[None]") -> bool:
+async def is_done(read: asyncio.Task[None]) -> bool:
     for _ in range(3):
         await asyncio.sleep(0)
     return read.done()
