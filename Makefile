@@ -170,7 +170,7 @@ coverage: try-clients  ## measure the branch coverage of each package, in child 
 	$(BIN)/coverage combine --quiet && $(BIN)/python tools/coverage_report.py && exit $$failed
 
 .PHONY: test-hosts
-test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu and mmdebstrap)
+test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu, mmdebstrap and micromamba)
 	CI=true $(BIN)/pytest -v -m hosts tests/hosts
 
 unit: setup  ## run the tidy, unit and property tests (LANES=5 workers)

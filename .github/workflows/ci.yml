@@ -13,24 +13,19 @@ permissions:
 
 jobs:
   test:
-    name: Python ${{ matrix.python }}, ${{ matrix.shard && format('long {0}/3', matrix.shard) || 'quick' }}
+    name: ${{ matrix.shard && format('long {0}/3', matrix.shard) || 'quick' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # .ci/run installs Debian's packages, and the tests need root and a Docker Engine of their own.
     # NetworkPolicy needs the runner's br_netfilter module, which is not loaded.
     container:
-      image: python:${{ matrix.python }}-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init --volume /tmp --volume /lib/modules:/lib/modules:ro
     strategy:
       fail-fast: false
       matrix:
-        # Shard 0 is the quick tests. A change runs the long ones on one Python, the schedule on all.
-        python: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["3.11"]' || '["3.11", "3.12", "3.13", "3.14"]') }}
+        # Shard 0 is the quick tests.
         shard: [0, 1, 2, 3]
-        include:
-          - {python: "3.12", shard: 0}
-          - {python: "3.13", shard: 0}
-          - {python: "3.14", shard: 0}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -38,6 +33,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$PWD"
       # The runner mounts its own engine's socket. That engine cannot see this container's files.
       - name: Remove the runner's Docker socket, so that .ci/run starts an engine
@@ -49,7 +47,7 @@ jobs:
       - uses: actions/upload-artifact@v6
         if: always()
         with:
-          name: reports-${{ matrix.python }}-${{ matrix.shard }}
+          name: reports-${{ matrix.shard }}
           path: |
             dist/junit-*.xml
             dist/durations.json
@@ -72,7 +70,7 @@ jobs:
       - run: make clean
       - run: CI='' make test
 
-  # Both actions, with what each runner has. On Ubuntu 22.04, python3 is too old.
+  # Both actions, with what each runner has. On Ubuntu 22.04 and 24.04, python3 is too old.
   actions:
     strategy:
       fail-fast: false
@@ -97,7 +95,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: make clients test-macos PYTHON=python3 LANES=3
 
   hosts:
@@ -105,12 +103,15 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init --volume /tmp
     steps:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends qemu-system-x86 qemu-utils mmdebstrap e2fsprogs
       - run: make test-hosts

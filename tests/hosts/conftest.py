@@ -15,7 +15,7 @@ def pytest_itemcollected(item):
 
 @pytest.fixture(scope="session")
 def disks(tmp_path_factory):
-    require("root", "kubectl", "mmdebstrap", "qemu-system-x86_64")
+    require("root", "kubectl", "micromamba", "mmdebstrap", "qemu-system-x86_64")
     system = image.system()
     checkout = tmp_path_factory.mktemp("disks") / "checkout.img"
     image.checkout(system, checkout)

@@ -1,6 +1,7 @@
 """Builds the disks of the test VM: Debian 13, and this checkout installed from a wheel.
 
-The system disk is cached. Building it takes a few minutes, and needs Debian's archive and PyPI.
+The system disk is cached. Building it takes a few minutes, and needs Debian's archive,
+conda-forge and PyPI.
 """
 
 import fcntl
@@ -13,14 +14,13 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from packaging.requirements import Requirement
-
 from tests.support.image_layers import Entry, digest_of, layer
 from tests.support.paths import ROOT
 
 CACHE = Path.home() / ".cache/pybernetes/hosts"
 SUITE = "trixie"
-PYTHON = "3.13"
+PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
+"""Debian's Python is too old for Pybernetes, so the VM gets this version from conda-forge."""
 PACKAGES = (
     "linux-image-cloud-amd64",
     "systemd-sysv",
@@ -40,7 +40,7 @@ PACKAGES = (
     "podman",
     "crun",
     "uidmap",
-    "python3-venv",
+    "python3",
     "busybox-static",
     "curl",
     "jq",
@@ -109,7 +109,7 @@ printf 'StrictHostKeyChecking no\\nLogLevel error\\nKexAlgorithms curve25519-sha
     >/root/.ssh/config
 systemctl disable {" ".join(OFF_AT_BOOT)}
 systemctl enable agent
-python3 -m venv /{VENV}
+/opt/python/bin/python3 -m venv /{VENV}
 /{VENV}/bin/pip install --quiet --no-index --find-links /wheels -r /wheels/requirements.txt
 ln -s /{VENV}/bin/pybernetes /opt/checkout/kubectl /usr/local/bin/
 """
@@ -122,7 +122,8 @@ def run(*command: object) -> None:
 def system() -> Path:
     """Return the cache directory with `root`, its disk image `system.img`, and `vmlinuz`."""
     requirements = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    inputs = [Path(__file__).read_text(), (ROOT / "constraints.txt").read_text(), *requirements]
+    constraints = (ROOT / "constraints.txt").read_text()
+    inputs = [Path(__file__).read_text(), PYTHON, constraints, *requirements]
     directory = CACHE / hashlib.sha256("\n".join(inputs).encode()).hexdigest()[:12]
     CACHE.mkdir(parents=True, exist_ok=True)
     with open(CACHE / "build.lock", "w") as lock:
@@ -140,6 +141,7 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
     wheels = directory / "wheels"
     _download(wheels, requirements)
     _bootstrap(root, wheels, PACKAGES)
+    _install_python(root)
     (root / "usr/local/lib/agent.py").write_text(AGENT)
     (root / "etc/systemd/system/agent.service").write_text(AGENT_UNIT)
     run("chroot", root, "env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec", SETUP)
@@ -147,9 +149,13 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
     images.mkdir()
     (images / "busybox.tar").write_bytes(_busybox_archive(root))
     # For `docker import`, in place of the base image of deploy/Dockerfile.
-    _bootstrap(python, wheels, ("python3-pip",))
+    _bootstrap(python, wheels, ("ca-certificates",))
+    _install_python(python)
+    for program in ("python3", "pip"):
+        (python / "usr/local/bin" / program).symlink_to(f"/opt/python/bin/{program}")
     (python / "etc/pip.conf").write_text(PIP_CONF)
-    run("chroot", python, "env", "-i", "/usr/bin/pip", "install", "-qr", "/wheels/requirements.txt")
+    install = ("/usr/local/bin/pip", "install", "-qr", "/wheels/requirements.txt")
+    run("chroot", python, "env", "-i", *install)
     run("tar", "-C", python, "-cf", images / "python.tar", ".")
     for each in (python, wheels):
         shutil.rmtree(each)
@@ -158,18 +164,19 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
 
 
 def _download(wheels: Path, requirements: list[str]) -> None:
-    # pip evaluates markers for the Python that it runs on, whatever `--python-version` says.
-    pins = map(Requirement, (ROOT / "constraints.txt").read_text().splitlines())
-    guest = {"python_version": PYTHON, "python_full_version": f"{PYTHON}.0"}
-    lines = (f"{x.name}{x.specifier}\n" for x in pins if not x.marker or x.marker.evaluate(guest))
-    (constraints := wheels.with_name("constraints.txt")).write_text("".join(lines))
-    pip = (sys.executable, "-m", "pip", "--quiet")
-    common = ("-c", constraints)
-    # pysyncobj is published only as an sdist
-    run(*pip, "wheel", "--use-pep517", *common, "--wheel-dir", wheels, "pysyncobj")
+    wheels.mkdir()
     (wheels / "requirements.txt").write_text("\n".join(requirements))
-    target = ("--python-version", PYTHON, "--only-binary", ":all:", "--find-links", wheels)
-    run(*pip, "download", *common, *target, "--dest", wheels, "hatchling", *requirements)
+    options = ("--quiet", "--use-pep517", "-c", ROOT / "constraints.txt", "--wheel-dir", wheels)
+    run(sys.executable, "-m", "pip", "wheel", *options, "hatchling", *requirements)
+
+
+def _install_python(root: Path) -> None:
+    """Install Python and pip into /opt/python of a root file system."""
+    prefix = (f"--prefix={root}/opt/python", "--relocate-prefix=/opt/python", "--always-copy")
+    packages = (f"python={PYTHON}", "pip")
+    run("micromamba", "create", "--yes", "--quiet", "--channel=conda-forge", *prefix, *packages)
+    # A program without bytecode takes minutes to start on the emulated processor.
+    run("chroot", root, "/opt/python/bin/python3", "-m", "compileall", "-q")
 
 
 def _bootstrap(root: Path, wheels: Path, packages: tuple[str, ...]) -> None:
