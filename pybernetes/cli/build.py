@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.presence import exists, is_dir, is_file
 
 from . import docker_flags
 from .arguments import Commands, data_dir, selected_or_none
@@ -115,7 +116,7 @@ def run_build(
         except ValueError as error:
             raise ClusterError(str(error)) from error
     context = data_dirs.expand(arguments.context)
-    if not context.is_dir():
+    if not is_dir(context):
         raise ClusterError(f"the context {arguments.context} is not a directory")
     dockerfile_path = (
         data_dirs.expand(arguments.file) if arguments.file else _default_dockerfile(context)
@@ -270,7 +271,7 @@ def archive_path(arguments: argparse.Namespace) -> Path | None:
 
 def _writable_file(flag: str, text: str) -> Path:
     path = data_dirs.resolve(text)
-    if text.endswith("/") or (path.exists() and not path.is_file()):
+    if text.endswith("/") or (exists(path) and not is_file(path)):
         raise ClusterError(f"{flag}: {text} is not a regular file")
     if not os.access(path.parent, os.W_OK):
         raise ClusterError(f"{flag}: {path.parent} is not a writable directory")

@@ -14,6 +14,7 @@ from typing import Any
 from pybernetes.cluster import directory_lock, forks, hints, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
+from pybernetes.linux.presence import exists
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.operations.machines import local, token_text
 from pybernetes.operations.start.up import bring_up
@@ -100,7 +101,7 @@ def _register_and_start(
     saved = load(directory)
     # A machine also counts as new if it has been removed, or if its last join did not finish.
     markers = (directory / local.REMOVED, directory / local.JOINING)
-    is_new = saved is None or any(marker.exists() for marker in markers)
+    is_new = saved is None or any(exists(marker) for marker in markers)
     spec = _spec_to_register(arguments, saved, overrides, is_new=is_new)
     if is_new:
         if token is None:
@@ -195,7 +196,7 @@ def _spec_to_register(
 
 def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
     """Save the new machine's identity, marked as incomplete."""
-    if previous is not None and (spec.data_dir / local.REMOVED).exists():
+    if previous is not None and exists(spec.data_dir / local.REMOVED):
         from pybernetes.operations.machines.leave import delete_credentials
 
         stop(previous, remove_pods=True)

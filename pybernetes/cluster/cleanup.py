@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from pybernetes.linux import process_table
+from pybernetes.linux.presence import exists
 
 from . import fault_record, forks, networks, programs, remains, rootless, run_dir
 from .children import STOP_BEFORE_PODS
@@ -51,7 +52,7 @@ def clean(
     for them then belong to that cluster, so the proxy's cleanup is skipped.
     """
     proxy = Process("proxy", "pybernetes-proxy", (*proxy_flags(spec), REMOVE), health="")
-    flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
+    flag = REMOVE if remove_pods or exists(spec.run / run_dir.DISCARD_PODS) else STOP
     numbers = range(1, NODES_MAX + 1)
     agents = _agent_processes(spec, numbers, flag)
     # Agents clean up while the other services still serve the pods, or afterwards, or both.
@@ -124,8 +125,8 @@ def finish_interrupted_sweep(spec: ClusterSpec) -> None:
 
 def sweep(spec: ClusterSpec) -> None:
     """Remove what `clean` cannot find, because a file is missing. Raises ClusterError."""
-    has_cluster = (spec.data_dir / "cluster.json").exists()
-    keeps_pods = has_cluster and not (spec.run / run_dir.DISCARD_PODS).exists()
+    has_cluster = exists(spec.data_dir / "cluster.json")
+    keeps_pods = has_cluster and not exists(spec.run / run_dir.DISCARD_PODS)
     remains.remove(spec.data_dir, keeps_containers=keeps_pods)
 
 
@@ -167,5 +168,5 @@ def _agent_processes(spec: ClusterSpec, numbers: Iterable[int], *flags: str) -> 
             f"node-{number}", "pybernetes-nodeagent", (*node_flags(spec, number), *flags), health=""
         )
         for number in numbers
-        if (spec.data_dir / "nodes" / f"node-{number}").exists()
+        if exists(spec.data_dir / "nodes" / f"node-{number}")
     ]

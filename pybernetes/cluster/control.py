@@ -17,6 +17,7 @@ import orjson
 
 from pybernetes.linux.files import socket_address
 from pybernetes.linux.pids import wait_gone
+from pybernetes.linux.presence import exists
 
 from . import fault_record, forks, run_dir
 from .spec import ClusterError, ClusterSpec, save
@@ -124,7 +125,7 @@ def reporting_signal(supervisor: int) -> Iterator[None]:
 
 def change_spec(spec: ClusterSpec, supervisor: int) -> None:
     """Save a running cluster's spec, and have its supervisor apply it. Raises ClusterError."""
-    if not (spec.data_dir / "cluster.json").exists():  # saving it would revive half a cluster
+    if not exists(spec.data_dir / "cluster.json"):  # saving it would revive half a cluster
         raise ClusterError(f"{spec.data_dir}: this cluster has been deleted")
     save(spec)
     try:

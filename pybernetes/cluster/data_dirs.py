@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from pybernetes.linux import presence
 from pybernetes.primitives.dataclass import dataclass
 
 from . import leftover_files, remains, run_dir
@@ -114,7 +115,7 @@ def is_in_docker(directory: Path) -> bool:
 
 def exists(directory: Path) -> bool:
     """Return whether a directory has a cluster, even a damaged one."""
-    return (directory / "cluster.json").exists() or is_in_docker(directory)
+    return presence.exists(directory / "cluster.json") or is_in_docker(directory)
 
 
 def mirrored(directory: Path) -> ClusterSpec | None:
@@ -171,7 +172,7 @@ def _is_in_process(directory: Path) -> bool:
 def _places_in_home() -> list[Path]:
     """Return the home directory, and the directories of its named clusters."""
     clusters_dir = home() / CLUSTERS
-    named = sorted(clusters_dir.iterdir()) if clusters_dir.is_dir() else []
+    named = sorted(clusters_dir.iterdir()) if presence.is_dir(clusters_dir) else []
     return [home(), *named]
 
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.high_ports import on_loopback
+from pybernetes.linux.presence import exists, is_dir, is_file
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
@@ -349,10 +350,10 @@ def load(data_dir: Path) -> ClusterSpec | None:
     used where it was moved or copied to.
     """
     path = data_dir / "cluster.json"
-    if data_dir.is_file():
+    if is_file(data_dir):
         raise ClusterError(f"{data_dir} is a file; --data-dir must be a directory")
-    if not path.exists():
-        entries = [entry.name for entry in data_dir.iterdir()] if data_dir.is_dir() else []
+    if not exists(path):
+        entries = [entry.name for entry in data_dir.iterdir()] if is_dir(data_dir) else []
         if unexpected := [name for name in entries if not _is_leftover(data_dir / name)]:
             raise ClusterError(
                 f"{data_dir} is not a cluster's data directory: it has no cluster.json but"
@@ -417,7 +418,7 @@ def _is_leftover(path: Path) -> bool:
     """Return whether a file may be in a data directory that has no cluster yet."""
     # `kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here.
     is_empty_kubeconfig = (
-        path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
+        path.name == "kubeconfig" and is_file(path) and b"server" not in path.read_bytes()
     )
     return (
         is_empty_kubeconfig

@@ -7,6 +7,7 @@ A member with neither marker nor data must get the data from a quorum of the oth
 
 from pathlib import Path
 
+from pybernetes.linux.presence import exists
 from pybernetes.services.store.storage import markers
 
 from .plan import Process
@@ -41,7 +42,7 @@ def lost(spec: ClusterSpec) -> list[str]:
     return [
         name
         for name in _members(spec)
-        if not (_marker(spec, name).exists() or _has_data(spec, name))
+        if not (exists(_marker(spec, name)) or _has_data(spec, name))
     ]
 
 
@@ -59,7 +60,7 @@ def check(spec: ClusterSpec) -> None:
 
 def _has_data(spec: ClusterSpec, name: str) -> bool:
     directory = spec.data_dir / name
-    return (directory / MEMBER_FILE).exists() and not markers.has_lost_files(directory)
+    return exists(directory / MEMBER_FILE) and not markers.has_lost_files(directory)
 
 
 def _members(spec: ClusterSpec) -> list[str]:

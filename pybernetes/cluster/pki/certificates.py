@@ -19,6 +19,7 @@ import orjson
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists
 
 from .. import forks
 from ..settings import LOOPBACK
@@ -126,9 +127,9 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
     for directory in CA_NAMES:
         cert = spec.pki / directory / "ca.crt"
         key = spec.pki / directory / "ca.key"
-        must_exist = is_running or cert.exists()
-        if must_exist and not (cert.exists() and key.exists()):
-            raise _lost(key if cert.exists() else cert)
+        must_exist = is_running or exists(cert)
+        if must_exist and not (exists(cert) and exists(key)):
+            raise _lost(key if exists(cert) else cert)
 
 
 def replace_deleted(spec: ClusterSpec) -> None:
@@ -140,18 +141,18 @@ def replace_deleted(spec: ClusterSpec) -> None:
         return
     _require_directory(spec)
     recorded = [Path(path) for path, *_ in _last_check(spec).get("files", ())]
-    if all(path.exists() for path in recorded):
+    if all(exists(path) for path in recorded):
         return
     with locked(spec):  # waits for a supervisor that is still issuing
         require_cas(spec, is_running=True)
-        if not (spec.pki / SIGNING_KEY).exists():
+        if not exists(spec.pki / SIGNING_KEY):
             raise _lost(spec.pki / SIGNING_KEY)
     Issuing(spec, is_running=True).wait()
 
 
 def _require_directory(spec: ClusterSpec) -> None:
     """Raise ClusterError if pki/ has been deleted, since writing a key would create it again."""
-    if not spec.pki.exists():
+    if not exists(spec.pki):
         raise _lost(spec.pki)
 
 

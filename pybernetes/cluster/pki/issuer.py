@@ -19,6 +19,7 @@ from pybernetes.component.trust import TlsFiles
 from pybernetes.formats import certificates
 from pybernetes.formats.certificates import subject_in, subject_of
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists
 from pybernetes.primitives.dataclass import dataclass
 
 from .layout import CROSS_SIGNED
@@ -53,7 +54,7 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
     """Load the CA of `directory` (the first in ca.crt), or create it. Raises ValueError."""
     cert_file = directory / "ca.crt"
     key_file = directory / "ca.key"
-    if cert_file.exists() and key_file.exists():
+    if exists(cert_file) and exists(key_file):
         certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
         try:
             key = certificates.key_of(certificate, key_file.read_bytes())
@@ -115,7 +116,7 @@ def new_signing_key() -> bytes:
 
 def make_signing_key(file: Path) -> None:
     """Create the service account signing key if it is missing."""
-    if not file.exists():
+    if not exists(file):
         _write(file, new_signing_key(), mode=0o600)
 
 
@@ -151,7 +152,7 @@ def issue(
         old_key = None  # replace it, even if its certificate is current
     if old_key is not None and _is_reusable(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    has_ca_changed = files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority)
+    has_ca_changed = exists(files.cert) and has_other_issuer(files.cert.read_bytes(), authority)
     may_reuse_key = keep_key and not has_ca_changed
     # Create the directory before the slow key generation. Afterwards, that could revive a data
     # directory which has been deleted meanwhile.

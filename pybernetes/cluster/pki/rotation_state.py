@@ -18,6 +18,7 @@ from dataclasses import asdict, replace
 import orjson
 
 from pybernetes.linux.files import replace_file, sync_directory
+from pybernetes.linux.presence import exists
 
 from ..spec import ClusterError, ClusterSpec
 from .layout import ROTATION
@@ -58,7 +59,7 @@ def with_files(spec: ClusterSpec) -> State:
     """Return the state with the content of all key files. Raises ClusterError, OSError."""
     state = load(spec)
     paths = {name: spec.pki / name for names in FILES.values() for name in names}
-    files = {name: path.read_text() if path.exists() else "" for name, path in paths.items()}
+    files = {name: path.read_text() if exists(path) else "" for name, path in paths.items()}
     return replace(state, files={**files, **state.files})
 
 
@@ -88,7 +89,7 @@ def installing(spec: ClusterSpec) -> Iterator[None]:
         content = state.files[name]
         if not content:
             path.unlink(missing_ok=True)
-        elif not path.exists() or path.read_text() != content:
+        elif not exists(path) or path.read_text() != content:
             replace_file(path, content.encode(), 0o644 if name.endswith(".crt") else 0o600)
         sync_directory(path.parent)
     yield

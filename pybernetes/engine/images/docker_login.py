@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from pybernetes.linux.presence import is_file
 from pybernetes.uninterrupted import in_thread
 
 from ..core import logins
@@ -80,7 +81,7 @@ class DockerLogin:
 def read(path: Path) -> DockerConfig:
     """Read a config.json. Raises LoginError."""
     try:
-        if not path.is_file():
+        if not is_file(path):
             raise LoginError(f"{path} is not a file; `docker login` creates Docker's config.json")
         return logins.docker_config(path.read_bytes())
     except OSError as error:

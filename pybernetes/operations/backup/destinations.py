@@ -12,6 +12,7 @@ from typing import IO, Protocol
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.files import sync, sync_directory
+from pybernetes.linux.presence import exists, is_file
 
 from .locations import S3, errors_at
 
@@ -55,7 +56,7 @@ class Directory:
     def create(self, name: str) -> Iterator[IO[bytes]]:
         """Write to a temporary file, and rename it once it is durable."""
         path = self._path / name
-        if path.exists() and not path.is_file():
+        if exists(path) and not is_file(path):
             raise ClusterError(f"{path} is not a regular file")
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._remove_abandoned(name)
@@ -94,7 +95,7 @@ class Directory:
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
         path = self._path / name
-        if not path.is_file():
+        if not is_file(path):
             return b""
         try:
             with path.open("rb") as file:

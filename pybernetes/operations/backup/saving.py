@@ -26,6 +26,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
+from pybernetes.linux.presence import exists
 from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
@@ -139,7 +140,7 @@ def _require_directories(spec: ClusterSpec, records: Iterable[KeyValue]) -> None
     for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
         node_directory = marker.parents[1]
         path = provisioned.root_of(node_directory) / marker.name
-        if f"/registry/persistentvolumes/{path.name}".encode() in live_keys and not path.exists():
+        if f"/registry/persistentvolumes/{path.name}".encode() in live_keys and not exists(path):
             raise ClusterError(f"the PV directory {path} is missing; restore it, or delete its PVC")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from pybernetes.cluster import forks
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists
 
 from .locations import MISSING_EXTRA, S3
 
@@ -90,7 +91,7 @@ def save_credentials(spec: ClusterSpec) -> None:
     variables = _aws_variables()
     if not spec.backup_to.startswith(S3):
         file.unlink(missing_ok=True)
-    elif variables or not file.exists():
+    elif variables or not exists(file):
         for name, default in AWS_FILES.items():
             if path := variables.get(name, default):
                 variables[name] = os.path.abspath(os.path.expanduser(path))
@@ -106,7 +107,7 @@ def default_to_saved_credentials(spec: ClusterSpec) -> None:
 def use_saved_credentials(spec: ClusterSpec) -> None:
     """Replace this process's AWS_* variables with the saved ones, if any. Raises ClusterError."""
     file = spec.backup_credentials_file
-    if not file.exists():
+    if not exists(file):
         return
     for name in _aws_variables():
         del os.environ[name]

@@ -21,6 +21,7 @@ from pybernetes.engine.core.manifests import ImageError
 from pybernetes.engine.images import archives, built, location, save
 from pybernetes.engine.images.built import BuiltImage
 from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.linux.presence import exists, is_dir
 from pybernetes.linux.temporary import temporary_directory
 
 ENGINES = ("docker", "podman")
@@ -173,9 +174,9 @@ def find_in_engines(name: str) -> Iterator[EngineImage]:
 
 def is_archive(path: Path) -> bool:
     """Return whether a path may be an archive. A directory without an image's index is not."""
-    if path.is_dir():
-        return (path / archives.OCI_INDEX).exists() or (path / archives.DOCKER_LIST).exists()
-    return path.exists()
+    if is_dir(path):
+        return exists(path / archives.OCI_INDEX) or exists(path / archives.DOCKER_LIST)
+    return exists(path)
 
 
 @contextmanager

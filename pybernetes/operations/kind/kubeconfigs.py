@@ -12,6 +12,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import yaml_text
 from pybernetes.formats import yaml_values
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists, is_file
 from pybernetes.machinery.resource import Json
 
 from . import sudo
@@ -29,7 +30,7 @@ def paths(flag_value: str) -> list[Path]:
 def target(flag_value: str) -> Path:
     """Return the file for new entries: the first that exists, else the last."""
     files = paths(flag_value)
-    return next((file for file in files if file.exists()), files[-1])
+    return next((file for file in files if exists(file)), files[-1])
 
 
 def with_cluster(tree: Json, added: Json) -> Json:
@@ -58,7 +59,7 @@ def without_cluster(tree: Json, name: str) -> Json:
 
 def add(path: Path, added: Json) -> None:
     """Merge a cluster's entries into a file. Raises ClusterError, OSError."""
-    if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
+    if exists(path) and not is_file(path):  # such as /dev/null, which must not be replaced
         path.write_bytes(_encode(added))
         return
     with sudo.creating_for_user(path):
@@ -77,7 +78,7 @@ def remove(path: Path, name: str) -> None:
 
 def read(path: Path) -> Json:
     """Return a kubeconfig; an empty one if there is no such file. Raises ClusterError."""
-    if not path.is_file():
+    if not is_file(path):
         return {}
     try:
         tree = yaml_text.read(path) or {}
@@ -95,7 +96,7 @@ def read(path: Path) -> Json:
 def _write(path: Path, tree: Json) -> None:
     """Replace a file, keeping its mode, its owner and a symbolic link to it."""
     real_path = Path(os.path.realpath(path))
-    old_stat = real_path.stat() if real_path.exists() else None
+    old_stat = real_path.stat() if exists(real_path) else None
     replace_file(real_path, _encode(tree))
     if old_stat is not None:
         real_path.chmod(stat.S_IMODE(old_stat.st_mode))

@@ -25,6 +25,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.connections import fail_over
 from pybernetes.component.trust import TlsFiles
 from pybernetes.linux.files import replace_file, sync_directory
+from pybernetes.linux.presence import exists
 from pybernetes.machinery.errors import Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
@@ -108,10 +109,10 @@ def certificates(spec: ClusterSpec) -> dict[str, bytes]:
     for certificate in subjects.certificates(spec):
         path = spec.pki / f"{certificate.file_name}.crt"
         files[path.name] = (
-            _ensure_next_key(path) if _next_key_file(path).exists() else path.read_bytes()
+            _ensure_next_key(path) if exists(_next_key_file(path)) else path.read_bytes()
         )
     rotation = spec.pki / layout.ROTATION
-    return {**files, layout.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
+    return {**files, layout.ROTATION: rotation.read_bytes() if exists(rotation) else b""}
 
 
 def _next_key_file(certificate: Path) -> Path:
@@ -145,7 +146,7 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
         else:
             next_key = _next_key_file(path)
             sent = request.certificates[name]
-            certifies_next_key = next_key.exists() and sent == _ensure_next_key(path)
+            certifies_next_key = exists(next_key) and sent == _ensure_next_key(path)
             if certifies_next_key:
                 next_key.rename(path.with_suffix(".key"))
             replace_file(path, content, 0o644)

@@ -17,6 +17,7 @@ from pybernetes.cluster.settings import SETTINGS
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 from pybernetes.component.config import environment_prefix
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists, is_file
 from pybernetes.primitives.dataclass import dataclass
 
 
@@ -74,13 +75,13 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
     """
     with certificates.locked(spec):  # so that all files are from one rotation phase
         paths = {name: spec.data_dir / name for name in KEYS}
-        files = {name: path.read_bytes() for name, path in paths.items() if path.exists()}
+        files = {name: path.read_bytes() for name, path in paths.items() if exists(path)}
 
     def attach_file(name: str, value: str) -> str:
         """Add the file that a value names to `files`; return its key there, or else the value."""
         path = spec.data_dir / value  # where services look for a relative path
-        is_file = 0 < len(value) <= _PATH_LENGTH_MAX and path.is_file()
-        if not is_file or name.endswith("_LOG_PATH"):
+        names_file = 0 < len(value) <= _PATH_LENGTH_MAX and is_file(path)
+        if not names_file or name.endswith("_LOG_PATH"):
             return value
         files[f"{COPIES}/{name}"] = path.read_bytes()
         return f"{COPIES}/{name}"

@@ -19,6 +19,7 @@ from pybernetes.cluster.ports import MACHINES_PORT
 from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists
 
 JOINING: Final = "join.partial"
 """The marker file of an incomplete join.
@@ -43,7 +44,7 @@ def secret(spec: ClusterSpec) -> str:
 
 def make_secret(spec: ClusterSpec) -> None:
     """Generate the machine's secret unless it has one. Raises OSError."""
-    if not secret_file(spec).exists():
+    if not exists(secret_file(spec)):
         spec.pki.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(secret_file(spec), secrets.token_hex().encode())
 
@@ -55,7 +56,7 @@ def servers_file(spec: ClusterSpec) -> Path:
 
 def read_servers(file: Path) -> list[str]:
     """Return the addresses in `servers_file` or `api_servers_file`; none if it is missing."""
-    return file.read_text().split() if file.exists() else []
+    return file.read_text().split() if exists(file) else []
 
 
 def own_server(spec: ClusterSpec) -> str:
@@ -86,7 +87,7 @@ def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
 def _save_addresses(file: Path, addresses: list[str]) -> None:
     """Write a list of addresses, unless it is empty or unchanged."""
     content = "".join(f"{address}\n" for address in addresses).encode()
-    if addresses and not (file.exists() and file.read_bytes() == content):
+    if addresses and not (exists(file) and file.read_bytes() == content):
         replace_file(file, content)
 
 
@@ -107,9 +108,9 @@ def prepare(spec: ClusterSpec) -> None:
 
 def require_member(spec: ClusterSpec) -> None:
     """Raise ClusterError for a machine that must not start, such as one that was removed."""
-    if (spec.data_dir / JOINING).exists():
+    if exists(spec.data_dir / JOINING):
         raise ClusterError("this machine has not finished joining; run `pybernetes join` again")
-    if (spec.data_dir / REMOVED).exists():
+    if exists(spec.data_dir / REMOVED):
         raise ClusterError(
             "this machine is no longer in its cluster. `pybernetes join` adds it again;"
             " `pybernetes down --purge` deletes its images and volumes"

@@ -28,6 +28,7 @@ from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import NETWORK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
 from pybernetes.component.rpc.transports import requested_pair
+from pybernetes.linux.presence import exists
 
 from ..backup import progress
 from ..machines import local
@@ -67,7 +68,7 @@ def prepare(
     # does not leave it with other settings than the rest.
     if spec.machine:
         spec = replace(spec, environment=launch.settings_of(os.environ))
-    is_new = saved is None or not spec.pki.exists()
+    is_new = saved is None or not exists(spec.pki)
     if not is_new:
         store_data.check(spec)
         certificates.require_cas(spec, is_running=False)

@@ -9,6 +9,7 @@ from pathlib import Path
 from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.pids import is_killed, wait_gone
+from pybernetes.linux.presence import exists
 
 from ..systemd import service as systemd
 
@@ -48,7 +49,7 @@ def _stop_in_order(spec: ClusterSpec, *, remove_pods: bool) -> None:
 
 def may_have_cluster(directory: Path) -> bool:
     """Return whether a directory exists, or the host has anything of a cluster that was there."""
-    return directory.exists() or remains.exist(directory) or systemd.find(directory) is not None
+    return exists(directory) or remains.exist(directory) or systemd.find(directory) is not None
 
 
 def stop_without_spec(directory: Path) -> bool:

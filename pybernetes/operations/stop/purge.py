@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, directory_lock, leftover_files, remains
 from pybernetes.cluster.spec import CLUSTERS, ClusterError, load
+from pybernetes.linux.presence import exists, is_dir
 from pybernetes.linux.removal import require_no_mounts
 
 from ..systemd import service as systemd
@@ -34,7 +35,7 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     private_dirs.prune()  # unregisters the directories that no longer hold data
     if keeps_directory:
         return
-    if (directory / CLUSTERS).is_dir():  # empty if a named cluster was deleted with `rm`
+    if is_dir(directory / CLUSTERS):  # empty if a named cluster was deleted with `rm`
         _remove_if_unused(directory / CLUSTERS)
     _remove_if_unused(directory)
     if directory.parent.name == CLUSTERS:  # a named cluster, perhaps the last one
@@ -45,7 +46,7 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
 def stop_and_purge(directory: Path) -> None:
     """Kill a cluster, and delete its data directory. Raises ClusterError, OSError."""
     with directory_lock.held(directory):
-        has_spec = (directory / "cluster.json").exists() and not is_deleted(directory)
+        has_spec = exists(directory / "cluster.json") and not is_deleted(directory)
         if has_spec and (spec := load(directory)):
             stop(spec, remove_pods=True)
         else:

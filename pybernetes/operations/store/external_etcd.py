@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from pybernetes.cluster import forks, hints
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.presence import exists
 
 FLAGS = {"ca.crt": "--etcd-cafile", "client.crt": "--etcd-certfile", "client.key": "--etcd-keyfile"}
 """The flags, by the file name of the copy in the data directory."""
@@ -35,7 +36,7 @@ def check(
     if spec.stores:
         raise ClusterError("--stores cannot be used with --etcd-servers")
     paths = {name: files.get(name, spec.etcd_pki / name) for name in FLAGS if is_tls}
-    if missing := [FLAGS[name] for name in paths if name not in files and not paths[name].exists()]:
+    if missing := [FLAGS[name] for name in paths if name not in files and not exists(paths[name])]:
         raise ClusterError(f"--etcd-servers with https URLs needs {', '.join(missing)}")
     content = {name: path.read_bytes() for name, path in files.items()}
     is_changed = saved is None or bool(files) or saved.etcd_servers != spec.etcd_servers

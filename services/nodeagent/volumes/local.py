@@ -19,6 +19,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
 from pybernetes.engine.host import container_files
+from pybernetes.linux.presence import exists
 from pybernetes.linux.removal import require_no_mounts
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors, well_known
@@ -126,13 +127,13 @@ class LocalVolumes:
         """Create a PV's directory as a copy, unless it exists. Raises OSError, ConfigError."""
         source = self._pv_cache.get("", source_name)
         target = self._root / volume.metadata.name
-        if target.exists():
+        if exists(target):
             return
         if source is None:
             raise OSError("it no longer exists")
         if not (provisioned.is_managed(source) and provisioned.is_managed(volume)):
             raise OSError(f"it is not in {self._root}")
-        if provisioned.locate(self._data_dir, source).exists():
+        if exists(provisioned.locate(self._data_dir, source)):
             await self._run_copy(self._root / source_name, target)
             log.info("directory copied", volume=target.name, source=source_name)
         elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
@@ -158,11 +159,11 @@ class LocalVolumes:
         path = self._root / name
         partial_dir = _partial_path(path)
         should_delete_data = volume.spec.persistent_volume_reclaim_policy == "Delete"
-        if should_delete_data and provisioned.is_managed(volume) and path.exists():
+        if should_delete_data and provisioned.is_managed(volume) and exists(path):
             require_no_mounts(path)  # the rename would move a mount from where its owner put it
             async with self._freezer.changing():
                 path.rename(partial_dir)  # so that no copy starts from a half-removed directory
-        if partial_dir.exists():
+        if exists(partial_dir):
             await asyncio.to_thread(container_files.remove, partial_dir)
             log.info("directory removed", volume=name)
         provisioned.forget(self._data_dir, name)

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from pybernetes.linux.presence import exists, is_dir
+
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Host, Local
@@ -29,7 +31,7 @@ def prepare_host_path(content: Host, data_dir: Path) -> Path:
     if ".." in path.parts:
         raise ConfigError(f"invalid HostPath `{path}`: must not contain '..'")
     path = redirect(path, data_dir)
-    if content.type in ("", "DirectoryOrCreate") and not path.exists():
+    if content.type in ("", "DirectoryOrCreate") and not exists(path):
         public_paths.create_directory(path)
     elif content.type == "FileOrCreate":
         public_paths.create_file(path)
@@ -81,21 +83,21 @@ def host_logs(node_logs: Path) -> Iterator[Path]:
         mount_point = node_logs / entry.name
         if entry.name in OWN_LOGS or entry.is_symlink() or mount_point.is_symlink():
             continue
-        if not mount_point.exists():
+        if not exists(mount_point):
             public_paths.create_mount_point(mount_point, source=entry)
-        if mount_point.is_dir() == entry.is_dir():
+        if is_dir(mount_point) == is_dir(entry):
             yield entry
 
 
 def prepare_local_path(content: Local) -> Path:
     """Return the path of a local PV, creating it if allowed. Raises OSError or ConfigError."""
     path = Path(content.path)
-    if content.may_create and not path.exists():
+    if content.may_create and not exists(path):
         # inaccessible to the host's other users
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.mkdir(exist_ok=True)
         path.chmod(0o777)  # writable by any container user
-    if not path.exists():
+    if not exists(path):
         raise ConfigError(f'path "{path}" does not exist')
     if content.is_device and not path.is_block_device():
         raise ConfigError(f'"{path}" is not a block device')

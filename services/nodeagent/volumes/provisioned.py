@@ -14,6 +14,7 @@ from pathlib import Path
 from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.contracts import local_volumes
 from pybernetes.engine.host import recorded_volumes
+from pybernetes.linux.presence import exists
 
 from ..core.pods.environment import ConfigError
 
@@ -45,8 +46,8 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
     path = root_of(data_dir) / volume.metadata.name
     spec_path = Path(volume.spec.local.path)
     old_path_exists = spec_path != path and os.path.exists(spec_path)
-    if not path.exists():
-        if old_path_exists or _marker(data_dir, path.name).exists():
+    if not exists(path):
+        if old_path_exists or exists(_marker(data_dir, path.name)):
             advice = f"move or copy {spec_path} there" if old_path_exists else "restore it"
             raise ConfigError(
                 f"its directory {path} is missing; {advice}, or start with an empty one:"
@@ -59,7 +60,7 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
         # Take CLUSTER from CLUSTER/nodes/NODE/local-volumes/PV; a shorter path gives nothing.
         cluster_dirs = spec_path.parents[3:4]
         belongs_to_other_cluster = any(
-            (directory / "cluster.json").exists() for directory in cluster_dirs
+            exists(directory / "cluster.json") for directory in cluster_dirs
         )
         if not belongs_to_other_cluster and os.listdir(spec_path):
             raise ConfigError(
@@ -72,7 +73,7 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
 def mark_used(data_dir: Path) -> None:
     """Create a marker file for each PV directory that exists. Raises OSError."""
     root = root_of(data_dir)
-    names = {name for name in os.listdir(root) if name[0] != "."} if root.exists() else set()
+    names = {name for name in os.listdir(root) if name[0] != "."} if exists(root) else set()
     if names:
         (data_dir / USED).mkdir(exist_ok=True)
         for name in names.difference(os.listdir(data_dir / USED)):

@@ -18,6 +18,7 @@ from typing import BinaryIO, Protocol, cast
 
 from pybernetes.component.crashes import Fatal
 from pybernetes.linux.files import sync, sync_directory
+from pybernetes.linux.presence import exists
 
 from .space import Space
 
@@ -296,7 +297,7 @@ class SystemDisk:
         self.sync_directory(path.parent)
 
     def files(self, directory: Path, suffix: str) -> list[Path]:
-        if not directory.exists():
+        if not exists(directory):
             return []
         return sorted(path for path in directory.iterdir() if path.name.endswith(suffix))
 

@@ -22,6 +22,7 @@ from weakref import WeakValueDictionary
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.linux import mounting
+from pybernetes.linux.presence import exists
 from pybernetes.rpc.csi import v1_pb2 as pb
 from pybernetes.uninterrupted import in_thread
 
@@ -71,7 +72,7 @@ class Staging:
     async def stage(self, driver: Driver, request: pb.NodeStageVolumeRequest) -> None:
         """Stage a volume. Raises ConfigError or OSError. Kubernetes: `MountDevice`."""
         path = self.path(driver, request.volume_id)
-        may_be_staged = path.exists()
+        may_be_staged = exists(path)
         await in_thread(partial(path.mkdir, parents=True, exist_ok=True, mode=0o750))
         try:
             await driver.stage(request)
@@ -89,8 +90,8 @@ class Staging:
         The caller then removes the pod's record, before it gives up the lock.
         """
         released = records.path_of_released(self._data_dir, record.key)
-        may_be_staged = any(self._path_below(top, record.key).exists() for top in _TOPS)
-        if may_be_staged or released.exists():
+        may_be_staged = any(exists(self._path_below(top, record.key)) for top in _TOPS)
+        if may_be_staged or exists(released):
             records.write(released, record)
             self._queue.add(record.key)
 
@@ -125,7 +126,7 @@ class Staging:
         self._certainly_staged.discard(key)
         driver = self._registry.require(key.driver)
         path = self.path(driver, key.handle)
-        if path.exists():
+        if exists(path):
             await driver.unstage(key.handle, driver.sees(path, self._data_dir))
         await in_thread(_remove, path)
         records.path_of_released(self._data_dir, key).unlink(missing_ok=True)
