@@ -1,6 +1,7 @@
 """A cluster that a released version created is upgraded in place, and grows to three machines."""
 
 import json
+from contextlib import contextmanager
 
 import pytest
 import yaml
@@ -120,6 +121,17 @@ def volume_data(machine):
 def files_of(machine):
     paths = (each for each in machine.data_dir.rglob("*") if each.is_file())
     return {each: (each.stat().st_size, each.stat().st_mtime_ns) for each in paths}
+
+
+@contextmanager
+def without_virtualenv(old_bin):
+    """Hide a release's virtualenv: a user who needs a newer Python deletes it before `up`."""
+    virtualenv = old_bin.parent
+    hidden = virtualenv.rename(virtualenv.with_name("hidden"))
+    try:
+        yield
+    finally:
+        hidden.rename(virtualenv)
 
 
 def assert_is_refused(old_bin, machine):
@@ -358,11 +370,13 @@ def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, r
         look = ("exec", "old", "--", "sh", "-c", "cat /tmp/file; id -u; hostname; ls /")
         before = machine.kubectl(*look)
 
-        assert "The package has changed" in machine.run(*prefix, machine.bin / "pybernetes", "up")
-        assert (machine.kubectl(*look), before.split()[:2]) == (before, ["mine", "0"])
-        machine.kubectl("patch", "pod/old", "-p", '{"spec": {"activeDeadlineSeconds": 1}}')
-        machine.kubectl("wait", "pod/old", "--for=jsonpath={..terminated.exitCode}=7")
-        machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
+        with without_virtualenv(install(release)):
+            output = machine.run(*prefix, machine.bin / "pybernetes", "up")
+            assert "The package has changed" in output
+            assert (machine.kubectl(*look), before.split()[:2]) == (before, ["mine", "0"])
+            machine.kubectl("patch", "pod/old", "-p", '{"spec": {"activeDeadlineSeconds": 1}}')
+            machine.kubectl("wait", "pod/old", "--for=jsonpath={..terminated.exitCode}=7")
+            machine.run(*prefix, machine.bin / "pybernetes", "down", "--purge")
 
 
 def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, install):
