@@ -1,7 +1,7 @@
 # Development commands. `make` alone lists them.
 .DEFAULT_GOAL := help
 PYTHON ?= $(or $(shell command -v python3 >/dev/null && python3 tools/interpreter.py),$(error $(NO_PYTHON)))
-NO_PYTHON = no usable Python$(shell command -v python3 >/dev/null || echo '. On Debian or Ubuntu, run: sudo apt-get install python3-venv')
+NO_PYTHON = no usable Python$(shell command -v python3 >/dev/null || echo '. Install Python 3.14, for example with uv: uv python install 3.14 --default')
 BIN := .venv/bin
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check --constraint constraints.txt
 # uv takes seconds for what takes pip a minute, but does not know pip's settings.

@@ -7,7 +7,6 @@ by the flag `--dns-port`, or by the variable `PYBERNETES_PROXY_DNS_PORT`.
 import argparse
 import dataclasses
 import math
-import types
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from functools import cache
@@ -255,7 +254,7 @@ def _check_range(value: object, limits: tuple[float, float], source: str) -> Non
 
 def _convert(hint: Any, text: str, source: str) -> Any:
     """Convert text to the type `hint`. `source` is the flag or variable to name in an error."""
-    if get_origin(hint) in (Union, types.UnionType):
+    if get_origin(hint) is Union:
         inner = [kind for kind in get_args(hint) if kind is not type(None)]
         return _convert(inner[0], text, source) if text else None
     if get_origin(hint) is tuple:

@@ -2,7 +2,7 @@
 
 OpenSSL refuses certificates that Go accepts, such as one with its CA's subject, and `ssl` has no
 hook to overrule it. So after a refusal we connect once more, and verify the certificate ourselves
-before any request is sent. That cannot replace OpenSSL: our check sees no intermediate CAs.
+before any request is sent. That cannot replace OpenSSL: our check builds no chains.
 """
 
 import ssl
@@ -66,7 +66,7 @@ class PeerTls:
             openssl_error = first_error if is_openssl_first else error
             own_error = error if is_openssl_first else first_error
             cause: Any = getattr(own_error, "certificate_error", own_error)  # aiohttp wraps it
-            # Our own check sees no intermediate CAs, so OpenSSL knows more about the issuer.
+            # Our own check builds no chains, so OpenSSL knows more about the issuer.
             if cause.verify_code == UNKNOWN_ISSUER:
                 raise openssl_error from None
             raise own_error from None

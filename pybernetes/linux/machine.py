@@ -1,7 +1,6 @@
 """The machine's memory, CPU and PID counters, and its boot ID: from /proc, or else psutil."""
 
 import os
-import sys
 from functools import cache
 from pathlib import Path
 
@@ -55,9 +54,7 @@ def pid_usage() -> tuple[int, int | None]:
 
 def usable_cpus() -> int:
     """Return the number of CPUs that this process may run on."""
-    if sys.platform == "linux":
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def is_gvisor() -> bool:

@@ -144,7 +144,7 @@ class Sandbox:
 
     def _spawn(self, work: Coroutine[Any, Any, None], owned: socket.socket) -> asyncio.Task[None]:
         """Run a task until `aclose`, and close the socket `owned` when it ends."""
-        # Not in a asyncio.TaskGroup, which would have to be left by the task that entered it.
+        # Not in a TaskGroup, which would have to be left by the task that entered it.
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import batched
 from typing import Protocol, assert_never
 
 from pybernetes.api.core_v1 import Namespace
@@ -251,9 +252,9 @@ class Performer:
             else:
                 self._log.info("contents deleted", namespace=namespace, resource=resource.plural)
 
-        for start in range(0, len(resources), COLLECTIONS_MAX):
+        for batch in batched(resources, COLLECTIONS_MAX):
             async with asyncio.TaskGroup() as tasks:
-                for resource in resources[start : start + COLLECTIONS_MAX]:
+                for resource in batch:
                     tasks.create_task(delete(resource))
         if failures:
             raise ContentsRemain(sorted(failures))

@@ -4,13 +4,13 @@ A start would compile them on one core, and most installed modules are not neede
 is what ENTRY_POINTS import unconditionally. Python compiles any other module when it is imported.
 """
 
-import os
 import py_compile
 import re
 import sysconfig
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from importlib.util import resolve_name
+from multiprocessing import get_context
 from pathlib import Path
 
 ENTRY_POINTS = (
@@ -47,7 +47,8 @@ def main() -> None:
     site = Path(sysconfig.get_path("purelib"))
     sources = find_sources(site)
     create_cache_directories(sources.values())
-    with ProcessPoolExecutor(_core_count()) as pool:
+    # The default, a fork server, would start one more interpreter.
+    with ProcessPoolExecutor(mp_context=get_context("fork")) as pool:
         list(pool.map(compile_file, start_files(sources, site), chunksize=FILES_PER_TASK))
 
 
@@ -105,10 +106,6 @@ def _imported_names(source: str, package: str) -> Iterator[str]:
             continue
         yield module
         yield from (f"{module}.{name}" for name in names)
-
-
-def _core_count() -> int | None:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else None
 
 
 if __name__ == "__main__":

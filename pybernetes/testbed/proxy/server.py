@@ -157,7 +157,7 @@ class FaultProxy:
             loop = asyncio.get_running_loop()
             port: asyncio.Future[int] = loop.create_future()
             stop = asyncio.Event()
-            # Not in a asyncio.TaskGroup, which would have to be left by the task that entered it.
+            # Not in a TaskGroup, which would have to be left by the task that entered it.
             serving = loop.create_task(self._serve(context, port, stop), name=_NAME)
             stack.push_async_callback(lambda: serving)  # on exit, await it after `stop` is set
             stack.callback(stop.set)

@@ -124,7 +124,7 @@ ADDRESS_BYTES = 4
 ELEMENTS_PER_MESSAGE = 1_000
 """A message's elements form one netlink attribute, whose length field has 16 bits."""
 
-Attributes = dict[int, "int | str | bytes | Attributes"]
+type Attributes = dict[int, int | str | bytes | Attributes]
 """Netlink attributes, by their numbers in `nfta`."""
 Message = tuple[int, int, Attributes]
 """A netlink message: type, flags and attributes."""

@@ -16,6 +16,7 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -127,8 +128,8 @@ async def wait_for_successor(
 
 
 def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -> None:
-    for first in range(0, len(sockets), SOCKETS_MAX):
-        keys, batch = zip(*sockets[first : first + SOCKETS_MAX], strict=True)
+    for keyed_sockets in batched(sockets, SOCKETS_MAX):
+        keys, batch = zip(*keyed_sockets, strict=True)
         socket.send_fds(connection, [msgspec.json.encode(keys)], [sock.fileno() for sock in batch])
     connection.send(b"[]")
 

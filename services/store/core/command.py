@@ -7,7 +7,6 @@ command of another version instead of misreading it.
 """
 
 from enum import IntEnum
-from typing import Union
 
 import msgspec
 
@@ -321,7 +320,7 @@ class MemberPublish(_Command, frozen=True, tag=44):
 MembershipChange = MemberAdd | MemberPromote | MemberUpdate | MemberRemove
 """Commands that change the membership or peer URLs; only one runs at a time."""
 
-Operation = Union[Range, Put, DeleteRange, Txn]  # noqa: UP007 - msgspec resolves it by name
+Operation = Range | Put | DeleteRange | Txn
 Plain = (
     Range
     | Put

@@ -7,7 +7,7 @@ import pytest
 from tests.support.processes import Process
 from tests.support.tcp import Tcp, TcpLoop
 
-Scenario = Callable[["Network"], Awaitable[None]]
+type Scenario = Callable[[Network], Awaitable[None]]
 
 
 class Network:

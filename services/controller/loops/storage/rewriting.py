@@ -7,10 +7,10 @@ the controller restarts.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
 from dataclasses import replace
-from itertools import count
+from itertools import batched, count
 from typing import Any
 
 from pybernetes.client.objects import ObjectsClient
@@ -87,8 +87,8 @@ class Rewriter:
             self._report(total=sum(sizes), error="")
         async with aclosing(self._pages(discovered.resource)) as pages:
             async for page in pages:
-                for start in range(0, len(page), CONCURRENT_PATCHES):
-                    await self._rewrite(page[start : start + CONCURRENT_PATCHES])
+                for batch in batched(page, CONCURRENT_PATCHES):
+                    await self._rewrite(batch)
                 self._on_progress()
         return ""
 
@@ -105,7 +105,7 @@ class Rewriter:
                 )
                 yield [obj for obj in not_written_since if _list_order_key(obj) > resume_after]
 
-    async def _rewrite(self, objects: list[Metadata]) -> None:
+    async def _rewrite(self, objects: Iterable[Metadata]) -> None:
         failure = None
         try:
             async with asyncio.TaskGroup() as tasks:

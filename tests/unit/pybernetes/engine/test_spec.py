@@ -36,4 +36,5 @@ def test_a_bare_interpreter_loads_only_the_engine_and_system_calls(module):
     loaded = subprocess.check_output(command, cwd=Path(__file__).parents[4], text=True).split()
     ours = {name.split(".")[1] for name in loaded if name.startswith("pybernetes.")}
     assert ours <= {"engine", "formats", "linux", "primitives"}
+    # `threading` cannot be avoided: ctypes imports it.
     assert not {"asyncio", "dataclasses", "subprocess"} & {*loaded}
