@@ -1,4 +1,4 @@
-"""Receives file descriptors over a socket, and polls them."""
+"""Sends and receives file descriptors over a socket, and polls them."""
 
 import select
 import socket
@@ -8,6 +8,16 @@ Streams = tuple[int, int, int]
 """The descriptors of a program's stdin, stdout and stderr."""
 STANDARD_STREAMS: Streams = (0, 1, 2)
 DESCRIPTOR = struct.Struct("i")
+
+
+def send(connection: socket.socket, data: bytes, descriptor: int) -> None:
+    """Send data with a descriptor.
+
+    `socket.send_fds` is not used because it imports a module, which it would look for among the
+    container's files.
+    """
+    rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, DESCRIPTOR.pack(descriptor))
+    connection.sendmsg([data], [rights])
 
 
 def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple[bytes, list[int]]:

@@ -24,7 +24,7 @@ from pybernetes.linux.pids import start_time
 from ..spec import PLAIN, Spec, Started, StartError, describe
 from . import exit_codes, leftovers, records
 from .console import READ_BYTES, create_pipes, listen
-from .descriptors import Streams, is_readable, receive
+from .descriptors import Streams, is_readable, receive, send
 from .log import now
 from .namespaced.devices import mount_console
 from .setup import cgroups, isolation
@@ -135,7 +135,7 @@ def _be_first_process(spec: Spec, pipes: Streams | None, to_shim: socket.socket)
         master, peer = make_terminal("/dev/ptmx")
         if spec.mode.has_namespaces:
             mount_console(spec, peer)
-        socket.send_fds(to_shim, [TERMINAL], [master])
+        send(to_shim, TERMINAL, master)
         return peer, peer, peer
 
     try:
@@ -190,7 +190,7 @@ def _be_launcher(directory: str, boot: str, shim_pid: int, to_shim: socket.socke
         os.register_at_fork(after_in_child=to_shim.close)
         fields = launch(directory, boot, shim_pid)._asdict()
         for name, descriptor in fields.pop("descriptors").items():
-            socket.send_fds(to_shim, [name.encode()], [descriptor])
+            send(to_shim, name.encode(), descriptor)
         to_shim.send(marshal.dumps(fields))
         exit_code = 0
     except Exception as error:  # only the shim can report it, even if it is a bug
