@@ -53,12 +53,18 @@ def failure(pod: Json) -> str:
             return f"restarted after {describe_termination(terminated)}"
         terminated = status["state"].get("terminated")
         is_sidecar = status["name"] == "sidecar"  # it is stopped when the pod is done
-        if terminated and terminated["exitCode"] and not is_sidecar:
+        # The moment before a restart is seen only by chance, so it must not decide the symptom.
+        if terminated and terminated["exitCode"] and not is_sidecar and not _restarts(pod):
             return describe_termination(terminated)
         waiting = status["state"].get("waiting")
         if waiting and waiting.get("reason") not in STARTING:
             return f"{waiting.get('reason')}: {waiting.get('message')}"
     return ""
+
+
+def _restarts(pod: Json) -> bool:
+    """Return whether the node will restart a pod's failed containers."""
+    return pod["spec"]["restartPolicy"] != "Never" and "deletionTimestamp" not in pod["metadata"]
 
 
 def obstacle(pod: Json) -> str:
