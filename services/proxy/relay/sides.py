@@ -49,7 +49,7 @@ class Side(Struct, eq=False):
     sock: socket.socket
     fd: int
     is_on_wire: bool = False  # the `Wire` can probe its remote end
-    peer: Side | None = None  # the other side; None before both exist, and once this is closed
+    peer: "Side | None" = None  # the other side; None before both exist, and once this is closed
     pending: memoryview | None = None  # data to be written to this socket
     pipe: Pipe | None = None  # holds that data instead, when it is moved with splice(2)
     piped_bytes: int = 0  # how much is in the pipe
@@ -63,7 +63,7 @@ class Side(Struct, eq=False):
 
     # Only on a backend's side.
     backend: Backend | None = None
-    dial: Dial | None = None  # set until the side is paired with a client's
+    dial: "Dial | None" = None  # set until the side is paired with a client's
 
     # Only on a client's side.
     balancer: Balancer | None = None

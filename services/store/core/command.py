@@ -133,8 +133,8 @@ class Txn(_Command, frozen=True, tag=4):
     """Run `success` if all comparisons hold, otherwise `failure`, atomically at one revision."""
 
     compare: tuple[Compare, ...]
-    success: tuple[Operation, ...]
-    failure: tuple[Operation, ...]
+    success: "tuple[Operation, ...]"
+    failure: "tuple[Operation, ...]"
 
 
 class Compact(_Command, frozen=True, tag=5):

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.local_cluster import run
 from tests.support.paths import ROOT
+from tests.support.requirements import PYTHON_OF_RELEASES
 
 TIMEOUT_S = 500
 pytestmark = [pytest.mark.needs("package-index"), pytest.mark.timeout(TIMEOUT_S)]
@@ -18,6 +19,7 @@ pytestmark = [pytest.mark.needs("package-index"), pytest.mark.timeout(TIMEOUT_S)
 UV = (sys.executable, "-m", "uv")
 LOWEST = ("--resolution=lowest-direct", "--only-binary=:all:", "--no-binary=pysyncobj")
 PROMISED = ("grpcio==1.75.", "numpy==2.3.", "passlib==1.7.4", "protobuf==5.29.")
+GENERATOR_OF_PROTOBUF_5 = "grpcio-tools==1.71.0"
 TEST_TOOLS = ("hypothesis", "pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist")
 SMOKE_TESTS = (
     "contract/test_rpc_services.py",
@@ -36,7 +38,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     venv = tmp_path_factory.mktemp("lowest")
     install = (*UV, "pip", "install", f"--python={venv}")
     run(*UV, "venv", f"--python={sys.executable}", venv)
-    run(*install, *LOWEST, "--requirements", ROOT / "pyproject.toml", "grpcio-tools>=1.75.1")
+    run(*install, *LOWEST, "--requirements", ROOT / "pyproject.toml")
     run(*install, "--no-deps", "--editable", ROOT)
     run(*install, *(f"{each}=={metadata.version(each)}" for each in TEST_TOOLS))
     if sys.version_info < (3, 15):
@@ -53,8 +55,12 @@ def test_clusters_run_on_both_transports_with_numpy_and_passlib(
     run(python, "-m", "pytest", *options, *tests, timeout_s=TIMEOUT_S)
 
 
-def test_the_oldest_generator_writes_the_same_code(python: Path) -> None:
-    """Code from it is valid on every later protobuf and grpcio."""
+@pytest.mark.needs("python3.11")
+def test_the_oldest_generator_writes_the_same_code(tmp_path: Path) -> None:
+    """Code from it is valid on every later protobuf and grpcio. It has no wheel for our Python."""
+    python = tmp_path / "venv/bin/python"
+    run(*UV, "venv", f"--python={PYTHON_OF_RELEASES}", "--no-project", tmp_path / "venv")
+    run(*UV, "pip", "install", f"--python={python}", GENERATOR_OF_PROTOBUF_5)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # for mypy-protobuf
     env = {**os.environ, "PYTHON": str(python), "PATH": path}
     run("bash", ROOT / "tools/genproto.sh", "rpc", "--check", env=env)
