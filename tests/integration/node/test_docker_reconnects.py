@@ -33,8 +33,7 @@ class SocketProxy:
 
     async def disconnect(self) -> None:
         if self._server is not None:
-            self._server.close()
-            self._path.unlink()
+            self._server.close()  # also removes the socket
             self._server = None
         for writer in list(self._open):
             writer.transport.abort()
