@@ -128,8 +128,12 @@ def run_scraper(directory: Path, jobs: list[dict[str, Any]], *command: str) -> I
 
 def wait_for_data(url: str, read: Callable[[Any], Any], predicate: Callable[[Any], bool]) -> None:
     def unmet() -> list[Any]:
-        with urllib.request.urlopen(url, timeout=5) as response:
-            data = read(json.load(response)["data"])
+        try:
+            with urllib.request.urlopen(url, timeout=5) as response:
+                data = read(json.load(response)["data"])
+        except urllib.error.HTTPError as error:
+            error.close()
+            raise
         return [] if predicate(data) else [data]
 
     until(unmet, [], what=url, ignoring=(OSError,))
@@ -347,6 +351,7 @@ def test_component_metrics_require_authentication_and_authorization(
             with urllib.request.urlopen(request, context=trust, timeout=10) as response:
                 return int(response.status)
         except urllib.error.HTTPError as error:
+            error.close()
             return error.code
 
     for component in ("scheduler", "controller", "proxy"):

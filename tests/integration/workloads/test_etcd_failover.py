@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -108,9 +109,12 @@ def writing(address: str, prefix: str) -> Iterator[list[str]]:
         for number in itertools.count():
             key = f"{prefix}/{number}"
             body = json.dumps({"key": base64.b64encode(key.encode()).decode()}).encode()
-            may_fail = suppress(OSError, HTTPException)
-            with may_fail, urlopen(f"http://{address}/v3/kv/put", body, WRITE_TIMEOUT_S):
-                acknowledged.append(key)
+            with suppress(OSError, HTTPException):
+                try:
+                    with urlopen(f"http://{address}/v3/kv/put", body, WRITE_TIMEOUT_S):
+                        acknowledged.append(key)
+                except HTTPError as error:
+                    error.close()
             if is_over.wait(WRITE_INTERVAL_S):
                 return
 
