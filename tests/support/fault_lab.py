@@ -249,7 +249,8 @@ class Lab:
         transport.abort()
 
     async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._resources.callback(writer.transport.abort)
+        # This also keeps the writer, which would close its connection if it were collected.
+        self._resources.callback(lambda: writer.transport.abort())
         with suppress(asyncio.IncompleteReadError, OSError):
             while True:
                 token = _token_of(await reader.readuntil(b"\r\n\r\n"))

@@ -38,7 +38,9 @@ class Container:
             (self.layer / name).write_text("image")
         self.scratch.mkdir()
         layers.assemble([str(self.layer)], str(self.scratch))
-        shared = filter(os.path.exists, ("/usr", "/bin", "/lib", "/lib64"))
+        # The driver's Python imports from its standard library as the test's code runs.
+        directories = {"/usr", "/bin", "/lib", "/lib64", sys.base_prefix}
+        shared = filter(os.path.exists, sorted(directories))
         self.mounts = [{"source": x, "target": x, "read_only": True} for x in shared]
         self.spec: dict[str, Any] = {
             "mode": "traced",
