@@ -167,9 +167,9 @@ def fails(seed: int) -> bool:
     try:
         run(seed)
     except Failed as failure:
-        causes: Any = failure.__cause__
-        print(f"seed {seed}: {causes!r}")
-        if causes.subgroup((Violation, snapshots.BrokenSnapshot, markers.DataLost)) is None:
+        cause = failure.__cause__
+        print(f"seed {seed}: {cause!r}")
+        if not isinstance(cause, (Violation, snapshots.BrokenSnapshot, markers.DataLost)):
             raise  # not a detected violation, so a bug in this test file
         return True
     finally:

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
@@ -156,6 +157,8 @@ def failures_of(urls: list[str]) -> list[str]:
             urlopen(request, timeout=REQUEST_TIMEOUT_S).close()
         except OSError as error:
             failures.append(f"{url}: {error}")
+            if isinstance(error, HTTPError):
+                error.close()
     return failures
 
 

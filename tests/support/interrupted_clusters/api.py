@@ -1,7 +1,6 @@
 """Creates pods through a kubeconfig. kubectl would double the CPU time of a case."""
 
 import json
-import os
 import ssl
 from base64 import b64decode
 from http import HTTPStatus
@@ -12,6 +11,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from pybernetes.linux.memory_files import path_to
 from tests.support.waiting import until
 
 IMAGE = "example.test/busybox:1"
@@ -46,10 +46,9 @@ class Api:
         user = tree["users"][0]["user"]
         authority = b64decode(cluster["certificate-authority-data"]).decode()
         context = ssl.create_default_context(cadata=authority)
-        with open(os.memfd_create("credentials"), "wb", buffering=0) as file:
-            file.write(b64decode(user["client-certificate-data"]))
-            file.write(b64decode(user["client-key-data"]))
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+        key_pair = b64decode(user["client-certificate-data"]) + b64decode(user["client-key-data"])
+        with path_to(key_pair) as path:
+            context.load_cert_chain(path)
         address = urlsplit(cluster["server"]).netloc
         self._connection = HTTPSConnection(address, context=context, timeout=REQUEST_TIMEOUT_S)
 

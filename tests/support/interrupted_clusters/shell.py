@@ -16,6 +16,7 @@ from pybernetes.__main__ import main as run_pybernetes
 from pybernetes.cluster import forks
 from pybernetes.engine import seccomp, seccomp_default
 from pybernetes.linux import namespaces, seccomp_bpf
+from pybernetes.linux.pids import pidfd_open
 from tests.support.forked import PR_SET_DUMPABLE, PYBERNETES
 from tests.support.rootless_user import NOBODY
 
@@ -34,7 +35,7 @@ class Command:
         self.pid = pid
         self.exit_code: int | None = None
         self._output = output
-        self._exit_descriptor = os.pidfd_open(pid)
+        self._exit_descriptor = pidfd_open(pid)
 
     def has_ended(self, within_s: float = 0) -> bool:
         readable, _, _ = select.select([self._exit_descriptor], [], [], within_s)
