@@ -22,6 +22,13 @@ LOGIN = {"UV_INDEX_MY_TEAM_USERNAME": "jo", "UV_INDEX_MY_TEAM_PASSWORD": "s@ /t"
 MIRROR_WITH_LOGIN = "https://jo:s%40%20%2Ft@mirror.test/simple"
 SYSTEM_CAS = {"UV_SYSTEM_CERTS": "true", "UV_NATIVE_TLS": "true"}
 PROGRAM = b"the program"
+PRINT_PIP_SETTINGS = """
+from pip._internal.commands import create_command
+parser = create_command("install").parser
+parser.config.load()
+print(dict(parser._get_ordered_configuration_items()))
+"""
+"""`pip config list` shows the value of every file, and not which one wins."""
 
 
 @pytest.fixture
@@ -50,11 +57,8 @@ def test_the_same_files_are_read_as_by_pip(index_settings, tmp_path: Path, named
     env = write(tmp_path, files) | {"PIP_PROXY": "variable"}
     if named:
         env["PIP_CONFIG_FILE"] = str(tmp_path / named)
-    listed = subprocess.check_output((sys.executable, "-m", "pip", "config", "list"), env=env)
-    expected = {}
-    for line in sorted(listed.decode().splitlines(), key=lambda line: line.startswith(":env:")):
-        key, _, value = line.partition("=")
-        expected[key.partition(".")[2]] = ast.literal_eval(value)
+    printed = subprocess.check_output((sys.executable, "-c", PRINT_PIP_SETTINGS), env=env)
+    expected = ast.literal_eval(printed.decode())
     expected.pop("config-file", None)
     assert index_settings.read(env).of_pip == expected
 
