@@ -7,7 +7,7 @@ the controller restarts.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from itertools import batched, count
@@ -105,7 +105,7 @@ class Rewriter:
                 )
                 yield [obj for obj in not_written_since if _list_order_key(obj) > resume_after]
 
-    async def _rewrite(self, objects: Iterable[Metadata]) -> None:
+    async def _rewrite(self, objects: Sequence[Metadata]) -> None:
         failure = None
         try:
             async with asyncio.TaskGroup() as tasks:
