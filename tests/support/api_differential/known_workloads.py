@@ -112,8 +112,9 @@ def comparable(kind: Kind, body: Json) -> Json:
     copy: Json = _without_image_defaults(body)
     if details := copy.get("details"):
         details["causes"] = _causes(kind, details.get("causes", []))
-    for row in copy.get("rows") or () if kind.name == "DaemonSet" else ():  # row "Internal types"
-        row["object"]["metadata"].setdefault("annotations", {}).pop(_TEMPLATE_GENERATION, None)
+    if kind.name == "DaemonSet":  # row "Internal types"
+        for row in copy.get("rows") or ():
+            row["object"]["metadata"].setdefault("annotations", {}).pop(_TEMPLATE_GENERATION, None)
     return copy
 
 
