@@ -16,8 +16,7 @@ from pathlib import Path
 
 from pybernetes.component.config import ConfigError
 from pybernetes.component.config import parse as parse_flags
-from pybernetes.linux import capabilities
-from pybernetes.linux.machine import is_gvisor
+from pybernetes.linux import capabilities, is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems

@@ -4,6 +4,12 @@ What a cluster with fake pods needs also works on macOS. The differences are in 
 The modules that the engine's shim and unpacker use need only a little of the standard library.
 """
 
+import os
 import sys
 
 IS_LINUX = sys.platform == "linux"
+
+
+def is_gvisor() -> bool:
+    """Return whether this process runs in a gVisor sandbox, whose kernel is called the Sentry."""
+    return os.path.exists("/proc/sentry-meminfo")

@@ -57,11 +57,6 @@ def usable_cpus() -> int:
     return os.process_cpu_count() or 1
 
 
-def is_gvisor() -> bool:
-    """Return whether this process runs in a gVisor sandbox, whose kernel is called the Sentry."""
-    return os.path.exists("/proc/sentry-meminfo")
-
-
 @cache
 def boot_id() -> str:
     """Return the kernel's boot ID, or the time of the boot if it has none (gVisor, macOS).

@@ -155,7 +155,8 @@ def _watch_in_thread(pid: int) -> int:
     """
     import threading
 
-    if not thread_states(pid):
+    # gVisor lists no threads of a child that has exited, although it is not reaped yet.
+    if not thread_states(pid) and not _is_child(pid):
         raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
     started = start_time(pid)
     read_end, write_end = os.pipe()
@@ -180,6 +181,15 @@ def _watch_in_thread(pid: int) -> int:
 
     threading.Thread(target=watch, name=f"exit of {pid}", daemon=True).start()
     return read_end
+
+
+def _is_child(pid: int) -> bool:
+    """Return whether a process is our child, even one that has exited but is not reaped."""
+    try:
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG)
+    except ChildProcessError:
+        return False
+    return True
 
 
 def _wait_for_child(pid: int) -> bool:

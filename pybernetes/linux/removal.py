@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from . import is_gvisor
 from .files import DIRECTORY_FLAGS
-from .machine import is_gvisor
 
 NFS_OPEN_FILE_PREFIX = ".nfs"
 """The prefix of the name that NFS gives to a deleted file that is still open.

@@ -6,9 +6,8 @@ UID 0 is not enough: in an unprivileged container, it lacks the capabilities.
 import os
 from functools import lru_cache
 
-from pybernetes.linux import capabilities
+from pybernetes.linux import capabilities, is_gvisor
 from pybernetes.linux.capabilities import KILL, SETGID, SETUID, SYS_ADMIN
-from pybernetes.linux.machine import is_gvisor
 
 from .user_namespace import is_inside
 

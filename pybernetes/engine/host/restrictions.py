@@ -4,9 +4,8 @@ import os
 from typing import Final
 
 from pybernetes import own_process
-from pybernetes.linux import apparmor, namespaces
+from pybernetes.linux import apparmor, is_gvisor, namespaces
 from pybernetes.linux.files import read_if_present
-from pybernetes.linux.machine import is_gvisor
 from pybernetes.linux.pids import read_status
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction

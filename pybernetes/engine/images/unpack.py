@@ -16,11 +16,11 @@ from typing import NamedTuple, TypedDict
 
 from pybernetes.linux import (
     capabilities,
+    is_gvisor,
     mounting,  # noqa: F401 (extraction imports it lazily, after `_confine` has disabled imports)
     namespaces,
     users,
 )
-from pybernetes.linux.machine import is_gvisor
 
 from .extraction import Extractor
 from .layer_reader import LayerError, LayerReader

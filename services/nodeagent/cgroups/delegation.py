@@ -16,7 +16,7 @@ from typing import Final
 
 from pybernetes.engine.host.user_namespace import host_ids
 from pybernetes.formats.proc_files import CGROUP_V2
-from pybernetes.linux.machine import is_gvisor
+from pybernetes.linux import is_gvisor
 from pybernetes.linux.pids import read_cgroups
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
