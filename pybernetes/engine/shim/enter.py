@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from pybernetes.linux import is_gvisor, prctl
+from pybernetes.linux import prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import Spec, Started, describe
@@ -49,8 +49,7 @@ def enter(
     pid = os.fork()
     if pid == 0:
         _be_command(spec, streams, container_pid)
-    # gVisor would kill a command at once that already leads its process group.
-    if watches_background and not is_gvisor():
+    if watches_background:
         leftovers.tie_to_descriptors(pid)  # they stay open until this process exits
     for descriptor in streams:
         os.close(descriptor)

@@ -12,6 +12,8 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from pybernetes.linux import is_gvisor
+
 F_SETSIG = 10
 POLL_S = 0.01
 POLLS_MAX = 200
@@ -51,9 +53,13 @@ def tie_to_descriptors(process_group: int) -> tuple[int, int]:
 
     A shim that keeps both open thus takes the group with it, even if it gets SIGKILL. They are the
     ends of a pipe, and each asks for SIGKILL in place of SIGIO when the other end is closed.
+
+    Under gVisor, the descriptors do nothing, and only the first process dies with the shim.
     """
     ends = os.pipe()
-    with suppress(OSError):  # gVisor may refuse; then only the first process dies with the shim
+    if is_gvisor():  # it would send the signal at once, because the pipe is writable
+        return ends
+    with suppress(ProcessLookupError):  # the process has exited already
         for end in ends:
             fcntl.fcntl(end, fcntl.F_SETOWN, -process_group)
             fcntl.fcntl(end, F_SETSIG, signal.SIGKILL)

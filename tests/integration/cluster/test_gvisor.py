@@ -13,6 +13,14 @@ from tests.support.unprivileged import inner_pytest
 
 TIMEOUT_S = 600
 pytestmark = [pytest.mark.needs("runsc", "kubectl"), pytest.mark.timeout(TIMEOUT_S + 30)]
+TIED_ECHO = """
+from subprocess import PIPE, Popen
+from pybernetes.engine.shim.leftovers import tie_to_descriptors
+cat = Popen(["cat"], stdin=PIPE, stdout=PIPE, text=True, process_group=0)
+tie_to_descriptors(cat.pid)
+output, _ = cat.communicate("alive")
+print(cat.returncode, output)
+"""
 
 
 @pytest.mark.parametrize(
@@ -28,6 +36,10 @@ def test_a_users_suite_passes(suite: str, as_root: bool, count: int) -> None:
     command = (*inner_pytest(Path(__file__).with_name(suite)), "-k", selection)
     output = in_gvisor(*command, as_root=as_root, timeout_s=TIMEOUT_S)
     assert output.splitlines()[-1].startswith(f"{count} passed")
+
+
+def test_tying_a_process_group_to_the_shim_does_not_kill_it() -> None:
+    assert in_gvisor(sys.executable, "-c", TIED_ECHO, as_root=False).splitlines()[-1] == "0 alive"
 
 
 @pytest.mark.parametrize("as_root", [False, True], ids=["a user", "root"])
