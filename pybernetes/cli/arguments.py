@@ -137,7 +137,7 @@ def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
     # If $PYBERNETES_DATA_DIR is set, a cluster outside that directory is out of scope.
     if spec is None or not data_dirs.is_in_scope(spec.data_dir):
         return False
-    if data_dirs.exists(data_dirs.home()) and not _is_running(spec.data_dir):
+    if data_dirs.has_cluster(data_dirs.home()) and not _is_running(spec.data_dir):
         return False
     arguments.data_dir = str(spec.data_dir)
     arguments.follows_kubeconfig = True  # tells `has_selection` that the user gave no --data-dir
@@ -180,7 +180,7 @@ def has_selection(arguments: argparse.Namespace) -> bool:
 
 def selected_or_none(arguments: argparse.Namespace) -> ClusterSpec | None:
     """Like `existing_cluster`, but return None if no flag selects one and there is no default."""
-    if has_selection(arguments) or data_dirs.exists(data_dir(arguments)):
+    if has_selection(arguments) or data_dirs.has_cluster(data_dir(arguments)):
         return existing_cluster(arguments)
     return None
 

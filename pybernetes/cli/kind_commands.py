@@ -137,7 +137,7 @@ def create_cluster(arguments: Arguments) -> None:
 
 def _refuse_existing(name: str, directory: Path) -> None:
     """Raise ClusterError if the directory has a cluster, or other files."""
-    if data_dirs.exists(directory) or load(directory) is not None:
+    if data_dirs.has_cluster(directory) or load(directory) is not None:
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")
 

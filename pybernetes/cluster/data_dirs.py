@@ -109,13 +109,16 @@ def context_of(directory: Path) -> str:
 
 
 def is_in_docker(directory: Path) -> bool:
-    """Return whether `up --in-docker` made a data directory."""
+    """Return whether `up --in-docker` made a data directory.
+
+    An unreadable directory counts as not in Docker; loading its cluster then reports the cause.
+    """
     return os.path.exists(directory / IN_DOCKER)
 
 
-def exists(directory: Path) -> bool:
-    """Return whether a directory has a cluster, even a damaged one."""
-    return presence.exists(directory / "cluster.json") or is_in_docker(directory)
+def has_cluster(directory: Path) -> bool:
+    """Return whether a directory has a cluster, even a damaged one. Raises OSError."""
+    return any(presence.exists(directory / name) for name in ("cluster.json", IN_DOCKER))
 
 
 def mirrored(directory: Path) -> ClusterSpec | None:
@@ -137,12 +140,12 @@ def find() -> Iterator[Found]:
     """Yield the clusters of the home directory, then this user's running clusters elsewhere."""
     seen = set()
     for directory in _places_in_home():
-        if exists(directory):
+        if has_cluster(directory):
             seen.add(directory)
             yield _inspect(directory)
     for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
-            if exists(directory):  # a supervisor in a container names a path that is not here
+            if has_cluster(directory):  # a supervisor in a container names a path that is not here
                 yield _inspect(directory)
 
 
@@ -159,14 +162,14 @@ def find_all() -> Iterator[Found]:
         if is_cluster and directory not in clusters:
             clusters[directory] = _inspect(directory)
     for cluster in clusters.values():
-        has_files = exists(cluster.directory) and cluster.state in ("up", "unsupervised")
+        has_files = has_cluster(cluster.directory) and cluster.state in ("up", "unsupervised")
         is_orphaned = cluster.directory in running_directories and not has_files
         yield replace(cluster, is_orphaned=is_orphaned)
 
 
 def _is_in_process(directory: Path) -> bool:
     """Return whether a directory is an `in_process` cluster's, which never has a cluster.json."""
-    return os.path.islink(directory / "pki") and not exists(directory)
+    return os.path.islink(directory / "pki") and not has_cluster(directory)
 
 
 def _places_in_home() -> list[Path]:

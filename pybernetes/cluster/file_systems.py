@@ -179,7 +179,7 @@ def _cluster_fix(spec: ClusterSpec) -> str:
         return f"choose a local disk without noexec, with --data-dir and {location.VARIABLE}"
     if spec.machine or spec.runtime == "cri":  # a plain `up` would start another kind of cluster
         return f"create the cluster again with --data-dir {shlex.quote(str(directory))}"
-    commands = ["pybernetes down"] if data_dirs.exists(spec.data_dir) else []
+    commands = ["pybernetes down"] if data_dirs.has_cluster(spec.data_dir) else []
     shared_store = _shared_store(directory)
     if shared_store and find_faults(shared_store):
         commands.append(f"export {location.VARIABLE}={location.PRIVATE}")

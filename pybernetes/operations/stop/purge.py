@@ -88,7 +88,7 @@ def is_deleted(directory: Path) -> bool:
 
     That part must not be used: it may be of a duplicate, whose records name the original's pods.
     """
-    return leftover_files.is_purged(directory) or not data_dirs.exists(directory)
+    return leftover_files.is_purged(directory) or not data_dirs.has_cluster(directory)
 
 
 def _mark_as_purged(marker: Path) -> None:
