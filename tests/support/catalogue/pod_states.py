@@ -52,9 +52,10 @@ def failure(pod: Json) -> str:
         if terminated := status.get("lastState", {}).get("terminated"):
             return f"restarted after {describe_termination(terminated)}"
         terminated = status["state"].get("terminated")
+        has_failed = terminated and terminated["exitCode"] != 0
         is_sidecar = status["name"] == "sidecar"  # it is stopped when the pod is done
         # The moment before a restart is seen only by chance, so it must not decide the symptom.
-        if terminated and terminated["exitCode"] and not is_sidecar and not _restarts(pod):
+        if has_failed and not is_sidecar and not _restarts(pod):
             return describe_termination(terminated)
         waiting = status["state"].get("waiting")
         if waiting and waiting.get("reason") not in STARTING:

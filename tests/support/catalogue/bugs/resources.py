@@ -152,4 +152,4 @@ def shared_memory_is_too_small(app: Application) -> None:
 def cache_outgrows_its_empty_dir(app: Application) -> None:
     """The writes succeed, and the node evicts the pod later."""
     app.expect_ready("cache")
-    app.expect_healthy("cache", for_s=60)
+    app.expect_healthy("cache", for_s=120)  # a busy kubelet can take over a minute
