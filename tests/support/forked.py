@@ -249,11 +249,10 @@ def _monitor(request: dict[str, Any], descriptors: list[int]) -> int:
     connection, directory, *rest = descriptors
     namespaces = rest[: len(NAMESPACES)]
     streams = rest[len(NAMESPACES) :]
-    libc = ctypes.CDLL(None, use_errno=True)
     own = [os.stat(f"/proc/self/ns/{name}") for name in NAMESPACES]
     for namespace, current in zip(namespaces, own, strict=True):
-        if not os.path.samestat(os.fstat(namespace), current) and libc.setns(namespace, 0):
-            raise OSError(ctypes.get_errno(), "setns")
+        if not os.path.samestat(os.fstat(namespace), current):
+            os.setns(namespace)
     os.fchdir(directory)
     for number, each in enumerate(streams):
         os.dup2(each, number)
@@ -267,7 +266,8 @@ def _monitor(request: dict[str, Any], descriptors: list[int]) -> int:
             os.setgroups([])
             os.setgid(gid)
             os.setuid(uid)
-            libc.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)  # as exec does; it then owns /proc/self
+            # As exec does. The process then owns /proc/self.
+            ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
         os.environ.clear()
         os.environ.update(request["env"])
         program, *flags = sys.argv = request["argv"]

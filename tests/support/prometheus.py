@@ -4,9 +4,7 @@ import json
 import math
 import re
 import subprocess
-import urllib.error
 import urllib.parse
-import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
@@ -17,6 +15,7 @@ import yaml
 
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.monitoring import configuration
+from tests.support.http_client import fetch
 from tests.support.waiting import until
 
 from .requirements import require
@@ -37,14 +36,11 @@ class Prometheus:
     def get(self, path: str, **query: str) -> Any:
         """Return the `data` of a response. Raises OSError, or AssertionError for a bad query."""
         url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-        try:
-            with urllib.request.urlopen(url, timeout=REQUEST_S) as response:
-                return json.load(response)["data"]
-        except urllib.error.HTTPError as error:
-            with error:
-                if error.code != HTTPStatus.SERVICE_UNAVAILABLE:
-                    raise AssertionError(f"{query}: {error.read().decode()}") from None
-            raise
+        status, text = fetch(url, timeout_s=REQUEST_S)
+        if status == HTTPStatus.SERVICE_UNAVAILABLE:
+            raise ConnectionError(f"Prometheus is not ready: {text}")
+        assert status == HTTPStatus.OK, f"{query}: {text}"
+        return json.loads(text)["data"]
 
     def query(self, expr: str) -> list[tuple[dict[str, str], float]]:
         """Return the labels and value of each series, without those whose value is NaN."""

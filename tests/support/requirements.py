@@ -96,8 +96,11 @@ UNSHARE = (
     "sh",
 )
 """A command prefix: run as root of new namespaces, without the host's /run and cgroups."""
-PYTHON_OF_RELEASES = Path("/usr/bin/python3.11")
-"""The oldest Python that a release has supported, where every user can run it."""
+OLD_PYTHON = Path("/usr/bin/python3.11")
+"""A Python for software that is older than this checkout, such as our first releases.
+
+Every user can run it.
+"""
 CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"
 REQUIREMENTS = {
     "root": Requirement(advice="run as root", check=lambda: os.geteuid() == 0),
@@ -190,9 +193,7 @@ REQUIREMENTS = {
         check=lambda: _output(*UNSHARE, "true") is not None,
         required_in_ci=False,
     ),
-    "python3.11": Requirement(
-        advice="install Debian 12's python3.11", check=PYTHON_OF_RELEASES.exists
-    ),
+    "python3.11": Requirement(advice="install Debian 12's python3.11", check=OLD_PYTHON.exists),
     "glibc-2.39": Requirement(
         advice="use a distribution with glibc 2.39",
         check=lambda: [*map(int, re.findall(r"\d+", platform.libc_ver()[1]))] >= [2, 39],

@@ -7,7 +7,6 @@ configuration.
 import json
 import ssl
 import subprocess
-import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -22,6 +21,7 @@ from pybernetes.cluster.plan import store_metrics_addresses
 from pybernetes.pytest import Clusters
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.http_client import fetch
 from tests.support.local_cluster import LocalCluster
 from tests.support.paths import MANIFESTS
 from tests.support.requirements import require
@@ -128,12 +128,10 @@ def run_scraper(directory: Path, jobs: list[dict[str, Any]], *command: str) -> I
 
 def wait_for_data(url: str, read: Callable[[Any], Any], predicate: Callable[[Any], bool]) -> None:
     def unmet() -> list[Any]:
-        try:
-            with urllib.request.urlopen(url, timeout=5) as response:
-                data = read(json.load(response)["data"])
-        except urllib.error.HTTPError as error:
-            error.close()
-            raise
+        status, text = fetch(url, timeout_s=5)
+        if status != 200:
+            return [text]
+        data = read(json.loads(text)["data"])
         return [] if predicate(data) else [data]
 
     until(unmet, [], what=url, ignoring=(OSError,))
@@ -346,13 +344,7 @@ def test_component_metrics_require_authentication_and_authorization(
     def status(component: str, path: str, token: str = "") -> int:
         address = f"https://127.0.0.1:{small_cluster.spec.ports[component]}{path}"
         headers = {"Authorization": f"Bearer {token}"} if token else {}
-        try:
-            request = urllib.request.Request(address, headers=headers)
-            with urllib.request.urlopen(request, context=trust, timeout=10) as response:
-                return int(response.status)
-        except urllib.error.HTTPError as error:
-            error.close()
-            return error.code
+        return fetch(urllib.request.Request(address, headers=headers), trust).status
 
     for component in ("scheduler", "controller", "proxy"):
         assert [status(component, path) for path in ("/livez", "/readyz", "/healthz")] == [200] * 3

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.local_cluster import run
 from tests.support.paths import ROOT
-from tests.support.requirements import PYTHON_OF_RELEASES
+from tests.support.requirements import OLD_PYTHON
 
 TIMEOUT_S = 500
 pytestmark = [pytest.mark.needs("package-index"), pytest.mark.timeout(TIMEOUT_S)]
@@ -57,9 +57,9 @@ def test_clusters_run_on_both_transports_with_numpy_and_passlib(
 
 @pytest.mark.needs("python3.11")
 def test_the_oldest_generator_writes_the_same_code(tmp_path: Path) -> None:
-    """Code from it is valid on every later protobuf and grpcio. It has no wheel for our Python."""
+    """Its code is valid on every later protobuf and grpcio. Its wheels end at Python 3.13."""
     python = tmp_path / "venv/bin/python"
-    run(*UV, "venv", f"--python={PYTHON_OF_RELEASES}", "--no-project", tmp_path / "venv")
+    run(*UV, "venv", f"--python={OLD_PYTHON}", "--no-project", tmp_path / "venv")
     run(*UV, "pip", "install", f"--python={python}", GENERATOR_OF_PROTOBUF_5)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # for mypy-protobuf
     env = {**os.environ, "PYTHON": str(python), "PATH": path}

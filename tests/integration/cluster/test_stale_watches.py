@@ -3,8 +3,6 @@
 import asyncio
 import re
 import ssl
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +14,7 @@ from pybernetes.cluster.plan import processes
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.operations.faults import service_faults
+from tests.support.http_client import fetch
 from tests.support.local_cluster import LocalCluster, failing, run
 from tests.support.waiting import until, until_logged
 
@@ -47,16 +46,8 @@ def address_of(cluster: LocalCluster, name: str) -> str:
 def get(cluster: LocalCluster, name: str, path: str) -> tuple[int, str]:
     context = ssl.create_default_context(cafile=cluster.admin.ca)
     context.load_cert_chain(cluster.admin.cert, cluster.admin.key)
-    opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
-    )
     address = f"127.0.0.1:{cluster.api_port}" if name == "apiserver" else address_of(cluster, name)
-    try:
-        with opener.open(f"https://{address}{path}", timeout=60) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
+    return fetch(f"https://{address}{path}", context)
 
 
 def grpc_health(cluster: LocalCluster, name: str) -> str:

@@ -12,8 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+from urllib.request import Request
 
 import pytest
 
@@ -21,6 +20,7 @@ from pybernetes.cluster import run_dir
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.inspection import status
 from pybernetes.testing.ports import free_port
+from tests.support.http_client import fetch
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
 from tests.support.loop_disk import frozen, loop_disk
 from tests.support.rootless_user import NOBODY, rootless_user
@@ -152,13 +152,14 @@ def urls(cluster: LocalCluster) -> list[str]:
 def failures_of(urls: list[str]) -> list[str]:
     failures = []
     for url in urls:
+        request = Request(url, headers={"Host": "web.localhost"})
         try:
-            request = Request(url, headers={"Host": "web.localhost"})
-            urlopen(request, timeout=REQUEST_TIMEOUT_S).close()
+            response = fetch(request, timeout_s=REQUEST_TIMEOUT_S)
         except OSError as error:
             failures.append(f"{url}: {error}")
-            if isinstance(error, HTTPError):
-                error.close()
+            continue
+        if response.status != 200:
+            failures.append(f"{url}: {response}")
     return failures
 
 

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.requirements import PYTHON_OF_RELEASES, require
+from tests.support.requirements import OLD_PYTHON, require
 
 UV = (sys.executable, "-m", "uv", "-q")
 
@@ -31,7 +31,7 @@ def install():
         for command in (
             ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
             ("tar", "-xf", "source.tar"),
-            (*UV, "venv", "--python", PYTHON_OF_RELEASES, venv),
+            (*UV, "venv", "--python", OLD_PYTHON, venv),
             (*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
         ):
             subprocess.run(command, cwd=directory, check=True)

@@ -6,7 +6,6 @@ import shlex
 import socket
 import ssl
 import stat
-import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from pybernetes.component.tls import TlsFiles, server_ssl_context
 from pybernetes.contracts import node_agents
 from pybernetes.operations.monitoring import account
 from pybernetes.testing.ports import free_port
+from tests.support.http_client import fetch
 from tests.support.http_server import Handler, HttpServer
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.machines.clusters import form_cluster, join
@@ -44,12 +44,7 @@ def status(directory: Path, url: str, token: str | None = None, method: str = "G
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     request = urllib.request.Request(url, headers=headers, method=method)
     context = ssl.create_default_context(cafile=directory / "ca.crt")
-    try:
-        with urllib.request.urlopen(request, context=context, timeout=60) as response:
-            return response.status
-    except urllib.error.HTTPError as error:
-        error.close()
-        return error.code
+    return fetch(request, context).status
 
 
 @pytest.mark.needs("prometheus")

@@ -7,7 +7,6 @@ import shlex
 import signal
 import subprocess
 import time
-import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +20,7 @@ from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.operations.faults import service_faults
 from pybernetes.testing.ports import free_port
 from tests.support import shop
+from tests.support.http_client import fetch
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.paths import MANIFESTS
 from tests.support.planted_faults import deploy_storefront, planted
@@ -105,22 +105,13 @@ def monitored(cluster: LocalCluster, directory: Path) -> Iterator[Prometheus]:
         yield prometheus
 
 
-def status_of(request: urllib.request.Request, **options: Any) -> int:
-    try:
-        with urllib.request.urlopen(request, timeout=60, **options) as response:
-            return response.status
-    except urllib.error.HTTPError as error:
-        error.close()
-        return error.code
-
-
 def call(cluster: LocalCluster, path: str, body: Any = None, user: str = "") -> int:
     pki = cluster.spec.pki
     data = body and json.dumps(body).encode()
     context = client_ssl_context(TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key"))
     headers = {"Content-Type": "application/json"} | ({"Impersonate-User": user} if user else {})
     url = f"https://127.0.0.1:{cluster.api_port}{path}"
-    return status_of(urllib.request.Request(url, data, headers), context=context)
+    return fetch(urllib.request.Request(url, data, headers), context).status
 
 
 def wait_for(
@@ -152,7 +143,8 @@ class Shop:
         return self.cluster.kubectl("-n", shop.NAMESPACE, *arguments)
 
     def browse(self, host: str) -> int:
-        return status_of(urllib.request.Request(f"http://{self._ingress}/", headers={"Host": host}))
+        request = urllib.request.Request(f"http://{self._ingress}/", headers={"Host": host})
+        return fetch(request).status
 
     def load(self) -> None:
         self.browse("shop.localhost")

@@ -1,7 +1,6 @@
 """The controller's /metrics/state on a real cluster, scraped with a service account's token."""
 
 import ssl
-import urllib.error
 import urllib.request
 from collections.abc import Iterator
 
@@ -10,6 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pybernetes.operations.faults import service_faults
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
+from tests.support.http_client import fetch
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.waiting import until
 
@@ -69,12 +69,7 @@ def get(cluster: LocalCluster, token: str, path: str = "/metrics/state") -> tupl
     url = f"https://127.0.0.1:{cluster.spec.ports['controller']}{path}"
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     request = urllib.request.Request(url, headers=headers)
-    try:
-        with urllib.request.urlopen(request, context=ssl_context, timeout=30) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
+    return fetch(request, ssl_context)
 
 
 def first_success(cluster: LocalCluster, token: str) -> str:

@@ -2,7 +2,6 @@
 
 import json
 import os
-import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import replace
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.testing.ports import free_port
+from tests.support.http_client import fetch
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.local_store import LocalStore, local_store
 
@@ -30,12 +30,7 @@ def store(tmp_path: Path, request, monkeypatch) -> Iterator[LocalStore]:
 def http_request(store: LocalStore, number: int, path: str, method: str = "GET") -> tuple[int, str]:
     address = store.members[number].flags[-1].partition("=")[2]
     request = urllib.request.Request(f"http://{address}{path}", method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
+    return fetch(request, timeout_s=TIMEOUT_S)
 
 
 def metrics(store: LocalStore, number: int = 0) -> dict[str, float]:

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
-from urllib.error import HTTPError
-from urllib.request import urlopen
+from urllib.request import Request
 
 import pytest
 
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from tests.support import debian_images
+from tests.support.http_client import fetch
 from tests.support.rootless_user import RootlessUser, rootless_user
 from tests.support.waiting import until
 
@@ -109,12 +109,10 @@ def writing(address: str, prefix: str) -> Iterator[list[str]]:
         for number in itertools.count():
             key = f"{prefix}/{number}"
             body = json.dumps({"key": base64.b64encode(key.encode()).decode()}).encode()
+            request = Request(f"http://{address}/v3/kv/put", body)
             with suppress(OSError, HTTPException):
-                try:
-                    with urlopen(f"http://{address}/v3/kv/put", body, WRITE_TIMEOUT_S):
-                        acknowledged.append(key)
-                except HTTPError as error:
-                    error.close()
+                if fetch(request, timeout_s=WRITE_TIMEOUT_S).status == 200:
+                    acknowledged.append(key)
             if is_over.wait(WRITE_INTERVAL_S):
                 return
 

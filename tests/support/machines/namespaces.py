@@ -1,6 +1,5 @@
 """Enters namespaces temporarily, and runs commands whose failure shows their output."""
 
-import ctypes
 import os
 import shlex
 import subprocess
@@ -10,8 +9,6 @@ from contextlib import contextmanager
 from tests.support.own_network import own_network
 
 COMMAND_TIMEOUT_S = 120.0
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def new_network() -> int:
@@ -27,18 +24,13 @@ def entered(namespace: int, kind: str) -> Iterator[None]:
     """Move this thread into a namespace; `kind` is `net` or `pid_for_children`."""
     original = os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY)
     try:
-        _setns(namespace)
+        os.setns(namespace)
         try:
             yield
         finally:
-            _setns(original)
+            os.setns(original)
     finally:
         os.close(original)
-
-
-def _setns(namespace: int) -> None:
-    if _libc.setns(namespace, 0) != 0:
-        raise OSError(ctypes.get_errno(), "setns")
 
 
 def output_of(host: str, result: subprocess.CompletedProcess[str]) -> str:
