@@ -1,8 +1,11 @@
-"""Measures the usage of PVCs from their file systems, through the pods that mount them."""
+"""Measures the usage of PVCs from their file systems or devices, through the pods that use them."""
 
 import os
+import stat
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from pathlib import Path
+from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.rules import volumes
@@ -12,6 +15,9 @@ from ..core.http.families import text_of
 from ..core.http.volume_metrics import VolumeCapacity, volume_metrics
 from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
+
+SECTOR_BYTES: Final = 512
+"""The unit of sizes in sysfs, whatever the device's own sector size is."""
 
 PvcKey = tuple[str, str]
 """A PVC's namespace and name."""
@@ -35,32 +41,50 @@ class PvcMetrics:
             }
             if pvc_names:
                 observed = await self._runtime.inspect(pod.metadata.uid)
-                for volume, path in _mount_paths(pod, observed):
+                for volume, path in _volume_paths(pod, observed):
                     if volume in pvc_names:
                         paths[pod.metadata.namespace, pvc_names[volume]] = path
         return text_of(volume_metrics(await in_thread(_capacities, paths)))
 
 
-def _mount_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
-    """Yield the name and /proc path of each volume that a running container mounts."""
-    mounts = {container.name: container.volume_mounts for container in pod.spec.containers}
+def _volume_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
+    """Yield the name and /proc path of each mount and device of a running container."""
+    containers = {container.name: container for container in pod.spec.containers}
     for run in observed.running():
-        if not run.pid:  # the container has no process on this host
+        container = containers.get(run.name)
+        if container is None or not run.pid:  # without a pid, it has no process on this host
             continue
-        for mount in mounts.get(run.name, ()):
-            yield mount.name, f"/proc/{run.pid}/root{mount.mount_path}"
+        root = f"/proc/{run.pid}/root"
+        for mount in container.volume_mounts:
+            yield mount.name, f"{root}{mount.mount_path}"
+        for device in container.volume_devices:
+            yield device.name, f"{root}{device.device_path}"
 
 
 def _capacities(paths: dict[PvcKey, str]) -> dict[PvcKey, VolumeCapacity]:
     capacities = {}
     for pvc_key, path in paths.items():
         with suppress(OSError):  # the container has just exited
-            stat = os.statvfs(path)
-            capacities[pvc_key] = VolumeCapacity(
-                capacity_bytes=stat.f_blocks * stat.f_frsize,
-                available_bytes=stat.f_bavail * stat.f_frsize,
-                used_bytes=(stat.f_blocks - stat.f_bfree) * stat.f_frsize,
-                inodes=stat.f_files,
-                inodes_free=stat.f_ffree,
-            )
+            capacities[pvc_key] = _capacity(path)
     return capacities
+
+
+def _capacity(path: str) -> VolumeCapacity:
+    """Measure the block device at a path, or else the path's file system."""
+    file = os.stat(path)
+    if stat.S_ISBLK(file.st_mode):
+        return VolumeCapacity(capacity_bytes=_device_bytes(file.st_rdev))
+    usage = os.statvfs(path)
+    return VolumeCapacity(
+        capacity_bytes=usage.f_blocks * usage.f_frsize,
+        available_bytes=usage.f_bavail * usage.f_frsize,
+        used_bytes=(usage.f_blocks - usage.f_bfree) * usage.f_frsize,
+        inodes=usage.f_files,
+        inodes_free=usage.f_ffree,
+    )
+
+
+def _device_bytes(device: int) -> int:
+    """Return a block device's size from sysfs. A path that a pod controls is not safe to open."""
+    sectors = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/size").read_text()
+    return int(sectors) * SECTOR_BYTES

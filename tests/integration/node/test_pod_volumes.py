@@ -14,6 +14,7 @@ import yaml
 
 from pybernetes.contracts import local_volumes
 from tests.support.local_cluster import LocalCluster
+from tests.support.scrapes import Scrape
 
 pytestmark = [
     pytest.mark.needs("root"),
@@ -288,20 +289,49 @@ def empty_disk(tmp_path: Path) -> Iterator[str]:
     subprocess.run(["losetup", "--detach", losetup.stdout.strip()], check=True)
 
 
+def create_local_pvc(
+    cluster: LocalCluster, name: str, local: dict[str, str], size: str, mode: str = "Filesystem"
+) -> None:
+    """Create a local PV that every node can use, and a PVC of the same name for it."""
+    linux = {"key": "kubernetes.io/os", "operator": "Exists"}
+    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": "", "volumeMode": mode}
+    volume = {
+        "capacity": {"storage": size},
+        "local": local,
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [linux]}]}},
+    }
+    claim = {"volumeName": name, "resources": {"requests": {"storage": size}}}
+    apply(cluster, _storage("PersistentVolume", name, common | volume))
+    apply(cluster, _storage("PersistentVolumeClaim", name, common | claim))
+
+
+def test_metrics_of_a_block_pvc_have_only_the_size_of_its_device(
+    cluster: LocalCluster, empty_disk: str
+) -> None:
+    create_local_pvc(cluster, "raw", {"path": empty_disk}, "1Mi", mode="Block")
+    volumes = {"disk": {"persistentVolumeClaim": {"claimName": "raw"}}}
+    program = "import time; time.sleep(600)"
+    manifest = pod("raw", program, volumes, terminationGracePeriodSeconds=0)
+    devices = [{"name": "disk", "devicePath": "/dev/disk"}]
+    manifest["spec"]["containers"][0] |= {"volumeMounts": [], "volumeDevices": devices}
+    apply(cluster, manifest)
+    wait_for_state(cluster, "raw", "condition=Ready")
+
+    node = cluster.kubectl("get", "pod", "raw", "-o=jsonpath={.spec.nodeName}")
+    scrape = Scrape(cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics"))
+    cluster.kubectl("delete", "pod", "raw")
+    capacity, available = (
+        scrape.sum(f"kubelet_volume_stats_{name}_bytes", persistentvolumeclaim="raw")
+        for name in ("capacity", "available")
+    )
+    assert (capacity, available) == (16 << 20, 0)
+
+
 @pytest.mark.needs("mkfs.ext4")
 def test_local_pv_on_a_block_device_is_formatted_once_and_mounted(
     cluster: LocalCluster, empty_disk: str
 ) -> None:
-    linux = {"key": "kubernetes.io/os", "operator": "Exists"}
-    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-    volume = {
-        "capacity": {"storage": "16Mi"},
-        "local": {"path": empty_disk},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [linux]}]}},
-    }
-    claim = {"volumeName": "block", "resources": {"requests": {"storage": "16Mi"}}}
-    apply(cluster, _storage("PersistentVolume", "block", common | volume))
-    apply(cluster, _storage("PersistentVolumeClaim", "block", common | claim))
+    create_local_pvc(cluster, "block", {"path": empty_disk}, "16Mi")
     program = "print(1, file=open('/v/disk/log', 'a')); print(open('/v/disk/log').read())"
     volumes = {"disk": {"persistentVolumeClaim": {"claimName": "block"}}}
     for name, lines in (("formats", ["1"]), ("mounts", ["1", "1"])):
@@ -328,16 +358,7 @@ def test_file_system_of_a_local_pv_grows_or_the_pvc_says_why_not(
         cluster.kubectl("patch", kind, fs_type, "-p", json.dumps(tree), *options)
 
     resize_disk(320)  # xfs needs 300 MiB
-    linux = {"key": "kubernetes.io/os", "operator": "Exists"}
-    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-    volume = {
-        "capacity": {"storage": "320Mi"},
-        "local": {"path": empty_disk, "fsType": fs_type},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [linux]}]}},
-    }
-    claim = {"volumeName": fs_type, "resources": {"requests": {"storage": "320Mi"}}}
-    apply(cluster, _storage("PersistentVolume", fs_type, common | volume))
-    apply(cluster, _storage("PersistentVolumeClaim", fs_type, common | claim))
+    create_local_pvc(cluster, fs_type, {"path": empty_disk, "fsType": fs_type}, "320Mi")
     volumes = {"disk": {"persistentVolumeClaim": {"claimName": fs_type}}}
     program = "import time; time.sleep(600)"
     apply(cluster, pod(fs_type, program, volumes, terminationGracePeriodSeconds=0))

@@ -21,13 +21,13 @@ HELP: Final = {
 
 
 class VolumeCapacity(NamedTuple):
-    """The capacity and usage of a file system."""
+    """The capacity and usage of a file system. A block device has only a capacity."""
 
     capacity_bytes: int
-    available_bytes: int
-    used_bytes: int
-    inodes: int
-    inodes_free: int
+    available_bytes: int = 0
+    used_bytes: int = 0
+    inodes: int = 0
+    inodes_free: int = 0
 
     @property
     def inodes_used(self) -> int:
