@@ -64,12 +64,18 @@ def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
         old = merged.get(key, _MISSING)
         if value is None:
             merged.pop(key, None)
-        elif old.__class__ is not value.__class__ or value.__class__ not in (dict, list):
-            # Only two objects, or two lists, can be merged.
-            _set_member(merged, key, without_nulls(value))
-        else:
+        elif _can_merge(old, value):
             merged[key] = _merge_member(_field(type_, key), old, value)
+        else:
+            _set_member(merged, key, without_nulls(value))
     return merged
+
+
+def _can_merge(old: Any, value: Any) -> bool:
+    """Return whether both are objects, or both are lists. An object may be an `Opaque`."""
+    if isinstance(value, dict):
+        return isinstance(old, dict)
+    return isinstance(value, list) and isinstance(old, list)
 
 
 def _delete_from(merged: Json, name: str, items: Any) -> None:
@@ -118,7 +124,7 @@ def _field(type_: Type | None, key: str) -> Field:
 
 def _merge_member(field: Field, old: Any, value: Any) -> Any:
     """Merge an object or list that is present in both the current tree and the patch."""
-    if value.__class__ is list:
+    if isinstance(value, list):
         if _MERGE not in field.patch_strategies:
             return value
         merged, _ = _merge_list(field, old, value)

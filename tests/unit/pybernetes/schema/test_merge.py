@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pybernetes.machinery.resource import Json
-from pybernetes.schema import scheme
+from pybernetes.schema import opaque, scheme
 from pybernetes.schema.merge import strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
 
@@ -164,6 +164,15 @@ def test_invalid_patches_are_rejected(patch: Json, message: str) -> None:
     with pytest.raises(ValueError) as raised:  # noqa: PT011  all of the text is compared
         merge_spec(current, patch)
     assert str(raised.value) == message
+
+
+def test_opaque_json_is_merged_only_at_its_top_level() -> None:
+    type_ = KINDS.types["apps.v1.ControllerRevision"]
+    stored = opaque.loads(type_, b'{"data": {"a": 1, "nested": {}}}')
+    merged = strategic_merge(type_, stored, {"data": {"b": 2}})
+    assert merged == {"data": {"a": 1, "nested": {}, "b": 2}}
+    with pytest.raises(ValueError, match='in struct RawExtension for the json field "nested"'):
+        strategic_merge(type_, stored, {"data": {"nested": {}}})
 
 
 def test_lists_of_lists_are_not_merged() -> None:
