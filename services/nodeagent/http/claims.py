@@ -54,11 +54,11 @@ def _volume_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
         container = containers.get(run.name)
         if container is None or not run.pid:  # without a pid, it has no process on this host
             continue
-        root = f"/proc/{run.pid}/root"
+        root = f"/proc/{run.pid}/root"  # a path without a leading slash starts here too
         for mount in container.volume_mounts:
-            yield mount.name, f"{root}{mount.mount_path}"
+            yield mount.name, f"{root}/{mount.mount_path}"
         for device in container.volume_devices:
-            yield device.name, f"{root}{device.device_path}"
+            yield device.name, f"{root}/{device.device_path}"
 
 
 def _capacities(paths: dict[PvcKey, str]) -> dict[PvcKey, VolumeCapacity]:
@@ -85,6 +85,6 @@ def _capacity(path: str) -> VolumeCapacity:
 
 
 def _device_bytes(device: int) -> int:
-    """Return a block device's size from sysfs. A path that a pod controls is not safe to open."""
+    """Return a block device's size from sysfs, because opening a pod's path is not safe."""
     sectors = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/size").read_text()
     return int(sectors) * SECTOR_BYTES
