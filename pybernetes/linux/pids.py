@@ -168,7 +168,7 @@ def _watch_in_thread(pid: int) -> int:
         return bool(thread_states(pid) - {"Z", "X"})  # any that is neither a zombie nor dead
 
     def watch() -> None:
-        if not _is_child(pid, wait_for_exit=True):
+        if not _wait_for_child(pid):
             # Poll the process until it exits, or until the caller closes its end of the pipe.
             pipe_poll = select.poll()
             wait_ms = 1
@@ -183,11 +183,15 @@ def _watch_in_thread(pid: int) -> int:
     return read_end
 
 
-def _is_child(pid: int, *, wait_for_exit: bool = False) -> bool:
-    """Return whether a process is our child, even one that has exited. It is never reaped."""
-    blocking = 0 if wait_for_exit else os.WNOHANG
+def _is_child(pid: int) -> bool:
+    """Return whether a process is our child, even one that has exited but is not reaped."""
+    return _wait_for_child(pid, options=os.WNOHANG)
+
+
+def _wait_for_child(pid: int, *, options: int = 0) -> bool:
+    """Wait for a child's exit with `waitid`, without reaping it; return False if it is no child."""
     try:
-        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | blocking)
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | options)
     except ChildProcessError:
         return False
     return True

@@ -5,7 +5,6 @@ import os
 import re
 import ssl
 import sys
-import urllib.request
 from pathlib import Path
 
 import grpc
@@ -16,6 +15,7 @@ from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connect import connect
 from pybernetes.cluster import plan
 from pybernetes.component.rpc.transports import VARIABLE, Pair
+from tests.support.http_client import fetch
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 from tests.support.paths import ROOT
 
@@ -47,12 +47,10 @@ def test_one_port_serves_health_metrics_and_grpc(
     tls = ssl.create_default_context(cafile=access["ca"])
     tls.load_cert_chain(access["cert"], access["key"])
     tls.set_alpn_protocols(["h2", "http/1.1"] if transport_cluster.transport == "grpcio" else [])
-    opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls)
-    )
-    for path, expected in (("healthz", b"ok"), ("metrics", b"# TYPE ")):
-        with opener.open(f"https://{address}/{path}", timeout=60) as response:
-            assert expected in response.read()
+    for path, expected in (("healthz", "ok"), ("metrics", "# TYPE ")):
+        response = fetch(f"https://{address}/{path}", tls)
+        assert response.status == 200
+        assert expected in response.text
     files = (Path(access[each]).read_bytes() for each in ("ca", "key", "cert"))
     options = [("grpc.enable_http_proxy", 0)]
     with grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options) as channel:

@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 from urllib.request import Request
@@ -155,7 +156,7 @@ def failures_of(urls: list[str]) -> list[str]:
         request = Request(url, headers={"Host": "web.localhost"})
         try:
             response = fetch(request, timeout_s=REQUEST_TIMEOUT_S)
-        except OSError as error:
+        except (OSError, HTTPException) as error:
             failures.append(f"{url}: {error}")
             continue
         if response.status != 200:

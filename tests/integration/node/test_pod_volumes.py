@@ -320,11 +320,10 @@ def test_metrics_of_a_block_pvc_have_only_the_size_of_its_device(
     node = cluster.kubectl("get", "pod", "raw", "-o=jsonpath={.spec.nodeName}")
     scrape = Scrape(cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics"))
     cluster.kubectl("delete", "pod", "raw")
-    capacity, available = (
-        scrape.sum(f"kubelet_volume_stats_{name}_bytes", persistentvolumeclaim="raw")
-        for name in ("capacity", "available")
-    )
-    assert (capacity, available) == (16 << 20, 0)
+    for name, expected in (("capacity", 16 << 20), ("available", 0)):
+        metric = f"kubelet_volume_stats_{name}_bytes"
+        assert "raw" in scrape.values(metric, "persistentvolumeclaim")
+        assert scrape.sum(metric, persistentvolumeclaim="raw") == expected
 
 
 @pytest.mark.needs("mkfs.ext4")
