@@ -3,11 +3,11 @@
 import os
 import stat
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.logs import get_logger
 from pybernetes.rules import volumes
 from pybernetes.uninterrupted import in_thread
 
@@ -15,6 +15,8 @@ from ..core.http.families import text_of
 from ..core.http.volume_metrics import VolumeCapacity, volume_metrics
 from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
+
+log = get_logger("http")
 
 SECTOR_BYTES: Final = 512
 """The unit of sizes in sysfs, whatever the device's own sector size is."""
@@ -49,12 +51,12 @@ class PvcMetrics:
 
 def _volume_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
     """Yield the name and /proc path of each mount and device of a running container."""
-    containers = {container.name: container for container in pod.spec.containers}
-    for run in observed.running():
-        container = containers.get(run.name)
-        if container is None or not run.pid:  # without a pid, it has no process on this host
+    # without a pid, a container has no process on this host
+    pids = {run.name: run.pid for run in observed.running() if run.pid}
+    for container in (*pod.spec.init_containers, *pod.spec.containers):
+        if container.name not in pids:
             continue
-        root = f"/proc/{run.pid}/root"  # a path without a leading slash starts here too
+        root = f"/proc/{pids[container.name]}/root"
         for mount in container.volume_mounts:
             yield mount.name, f"{root}/{mount.mount_path}"
         for device in container.volume_devices:
@@ -64,8 +66,10 @@ def _volume_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
 def _capacities(paths: dict[PvcKey, str]) -> dict[PvcKey, VolumeCapacity]:
     capacities = {}
     for pvc_key, path in paths.items():
-        with suppress(OSError):  # the container has just exited
+        try:
             capacities[pvc_key] = _capacity(path)
+        except OSError as error:  # most often, the container has just exited
+            log.debug("cannot measure a PVC", pvc="/".join(pvc_key), error=error)
     return capacities
 
 

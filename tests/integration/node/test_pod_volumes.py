@@ -3,6 +3,7 @@
 import json
 import os
 import select
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -305,9 +306,38 @@ def create_local_pvc(
     apply(cluster, _storage("PersistentVolumeClaim", name, common | claim))
 
 
+def pvc_bytes(cluster: LocalCluster, name: str, figure: str) -> float:
+    """Return one of a PVC's sizes, from the node of the pod that has the PVC's name."""
+    node = cluster.kubectl("get", "pod", name, "-o=jsonpath={.spec.nodeName}")
+    scrape = Scrape(cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics"))
+    metric = f"kubelet_volume_stats_{figure}_bytes"
+    assert name in scrape.values(metric, "persistentvolumeclaim")
+    return scrape.sum(metric, persistentvolumeclaim=name)
+
+
+def test_metrics_cover_a_pvc_that_only_a_sidecar_mounts_at_a_relative_path(
+    cluster: LocalCluster, tmp_path: Path
+) -> None:
+    create_local_pvc(cluster, "side", {"path": str(tmp_path)}, "1Mi")
+    volumes = {"disk": {"persistentVolumeClaim": {"claimName": "side"}}}
+    manifest = pod("side", "import time; time.sleep(600)", volumes, terminationGracePeriodSeconds=0)
+    main = manifest["spec"]["containers"][0]
+    main["volumeMounts"] = []
+    mounts = [{"name": "disk", "mountPath": "disk"}]
+    sidecar = main | {"name": "sidecar", "restartPolicy": "Always", "volumeMounts": mounts}
+    manifest["spec"]["initContainers"] = [sidecar]
+    apply(cluster, manifest)
+    wait_for_state(cluster, "side", "condition=Ready")
+
+    capacity = pvc_bytes(cluster, "side", "capacity")
+    cluster.kubectl("delete", "pod", "side")
+    assert capacity == shutil.disk_usage(tmp_path).total
+
+
 def test_metrics_of_a_block_pvc_have_only_the_size_of_its_device(
     cluster: LocalCluster, empty_disk: str
 ) -> None:
+    # The PV understates the device's 16 MiB, to show where the metric comes from.
     create_local_pvc(cluster, "raw", {"path": empty_disk}, "1Mi", mode="Block")
     volumes = {"disk": {"persistentVolumeClaim": {"claimName": "raw"}}}
     program = "import time; time.sleep(600)"
@@ -317,13 +347,9 @@ def test_metrics_of_a_block_pvc_have_only_the_size_of_its_device(
     apply(cluster, manifest)
     wait_for_state(cluster, "raw", "condition=Ready")
 
-    node = cluster.kubectl("get", "pod", "raw", "-o=jsonpath={.spec.nodeName}")
-    scrape = Scrape(cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics"))
+    sizes = [pvc_bytes(cluster, "raw", figure) for figure in ("capacity", "available")]
     cluster.kubectl("delete", "pod", "raw")
-    for name, expected in (("capacity", 16 << 20), ("available", 0)):
-        metric = f"kubelet_volume_stats_{name}_bytes"
-        assert "raw" in scrape.values(metric, "persistentvolumeclaim")
-        assert scrape.sum(metric, persistentvolumeclaim="raw") == expected
+    assert sizes == [16 << 20, 0]
 
 
 @pytest.mark.needs("mkfs.ext4")
