@@ -168,7 +168,9 @@ def _watch_in_thread(pid: int) -> int:
         return bool(thread_states(pid) - {"Z", "X"})  # any that is neither a zombie nor dead
 
     def watch() -> None:
-        if not _wait_for_child(pid):
+        try:
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # leaves the child unreaped
+        except ChildProcessError:
             # Poll the process until it exits, or until the caller closes its end of the pipe.
             pipe_poll = select.poll()
             wait_ms = 1
@@ -185,13 +187,8 @@ def _watch_in_thread(pid: int) -> int:
 
 def _is_child(pid: int) -> bool:
     """Return whether a process is our child, even one that has exited but is not reaped."""
-    return _wait_for_child(pid, options=os.WNOHANG)
-
-
-def _wait_for_child(pid: int, *, options: int = 0) -> bool:
-    """Wait for a child's exit with `waitid`, without reaping it; return False if it is no child."""
     try:
-        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | options)
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG)
     except ChildProcessError:
         return False
     return True
