@@ -57,7 +57,7 @@ def tie_to_descriptors(process_group: int) -> tuple[int, int]:
     Under gVisor, the descriptors do nothing, and only the first process dies with the shim.
     """
     ends = os.pipe()
-    if is_gvisor():  # it would send the signal at once, because the pipe is writable
+    if is_gvisor():  # it would send the signal at once
         return ends
     with suppress(ProcessLookupError):  # the process has exited already
         for end in ends:
