@@ -344,7 +344,7 @@ def test_component_metrics_require_authentication_and_authorization(
     def status(component: str, path: str, token: str = "") -> int:
         address = f"https://127.0.0.1:{small_cluster.spec.ports[component]}{path}"
         headers = {"Authorization": f"Bearer {token}"} if token else {}
-        return fetch(urllib.request.Request(address, headers=headers), trust).status
+        return fetch(urllib.request.Request(address, headers=headers), trust, timeout_s=10).status
 
     for component in ("scheduler", "controller", "proxy"):
         assert [status(component, path) for path in ("/livez", "/readyz", "/healthz")] == [200] * 3

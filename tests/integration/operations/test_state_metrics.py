@@ -69,7 +69,7 @@ def get(cluster: LocalCluster, token: str, path: str = "/metrics/state") -> tupl
     url = f"https://127.0.0.1:{cluster.spec.ports['controller']}{path}"
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     request = urllib.request.Request(url, headers=headers)
-    return fetch(request, ssl_context)
+    return fetch(request, ssl_context, timeout_s=30)
 
 
 def first_success(cluster: LocalCluster, token: str) -> str:

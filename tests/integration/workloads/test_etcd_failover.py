@@ -14,7 +14,7 @@ import pytest
 
 from pybernetes.pytest import Clusters, CommandError, Pyb
 from tests.support import debian_images
-from tests.support.http_client import fetch
+from tests.support.http_client import send
 from tests.support.rootless_user import RootlessUser, rootless_user
 from tests.support.waiting import until
 
@@ -110,8 +110,11 @@ def writing(address: str, prefix: str) -> Iterator[list[str]]:
             key = f"{prefix}/{number}"
             body = json.dumps({"key": base64.b64encode(key.encode()).decode()}).encode()
             request = Request(f"http://{address}/v3/kv/put", body)
-            with suppress(OSError, HTTPException):
-                if fetch(request, timeout_s=WRITE_TIMEOUT_S).status == 200:
+            with (
+                suppress(OSError, HTTPException),
+                send(request, timeout_s=WRITE_TIMEOUT_S) as response,
+            ):
+                if response.status == 200:  # even if the body is lost
                     acknowledged.append(key)
             if is_over.wait(WRITE_INTERVAL_S):
                 return
