@@ -151,10 +151,8 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
     # For `docker import`, in place of the base image of deploy/Dockerfile.
     _bootstrap(python, wheels, ("ca-certificates",))
     _install_python(python)
-    for program in ("python3", "pip"):
-        (python / "usr/local/bin" / program).symlink_to(f"/opt/python/bin/{program}")
     (python / "etc/pip.conf").write_text(PIP_CONF)
-    install = ("/usr/local/bin/pip", "install", "-qr", "/wheels/requirements.txt")
+    install = ("/opt/python/bin/pip", "install", "-qr", "/wheels/requirements.txt")
     run("chroot", python, "env", "-i", *install)
     run("tar", "-C", python, "-cf", images / "python.tar", ".")
     for each in (python, wheels):

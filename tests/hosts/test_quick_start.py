@@ -14,7 +14,7 @@ mkdir -p image/www; cp /bin/busybox image; echo hello >image/www/index.html
 tar -C image -c . |
     docker import -c 'ENTRYPOINT ["/busybox", "httpd", "-f", "-h", "/www"]' - traefik/whoami:v1.10
 """
-BASE_IMAGE = """
+IMPORT_BASE_IMAGE = """
 docker import -c 'ENV PATH=/opt/python/bin:/usr/local/bin:/usr/sbin:/usr/bin' \\
     /opt/images/python.tar python:3.14-slim
 """
@@ -55,7 +55,7 @@ def test_pod_from_an_image_serves_http(vm):
 
 def test_in_docker_pod_serves_http_only_on_loopback(vm):
     vm.user("pybernetes down --purge")
-    vm.user(BASE_IMAGE)
+    vm.user(IMPORT_BASE_IMAGE)
     quick_start(vm, f"{UP} --in-docker")
     vm.user("kubectl create ingress web --rule 'web.localhost/*=web:80'")
     assert vm.user(FETCH_INGRESS) == "hello"

@@ -8,12 +8,16 @@ from contextlib import contextmanager
 @contextmanager
 def own_network() -> Iterator[None]:
     """Put this thread, and those that it starts, into a new network namespace. Needs root."""
-    original = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-    try:
+    with restoring_namespace("net"):
         os.unshare(os.CLONE_NEWNET)
+        yield
+
+
+@contextmanager
+def restoring_namespace(kind: str) -> Iterator[None]:
+    """Move this thread back to its present namespace of a kind when the block ends."""
+    with open(f"/proc/thread-self/ns/{kind}", "rb") as original:
         try:
             yield
         finally:
-            os.setns(original, os.CLONE_NEWNET)
-    finally:
-        os.close(original)
+            os.setns(original)

@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.support.own_network import own_network
+from tests.support.own_network import own_network, restoring_namespace
 
 COMMAND_TIMEOUT_S = 120.0
 
@@ -22,15 +22,9 @@ def new_network() -> int:
 @contextmanager
 def entered(namespace: int, kind: str) -> Iterator[None]:
     """Move this thread into a namespace; `kind` is `net` or `pid_for_children`."""
-    original = os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY)
-    try:
+    with restoring_namespace(kind):
         os.setns(namespace)
-        try:
-            yield
-        finally:
-            os.setns(original)
-    finally:
-        os.close(original)
+        yield
 
 
 def output_of(host: str, result: subprocess.CompletedProcess[str]) -> str:
