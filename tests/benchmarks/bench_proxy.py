@@ -105,6 +105,12 @@ class Bench:
         config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
         return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
 
+    def wait_for_http(self) -> None:
+        """Start nginx and HAProxy, and wait until both proxies accept connections for nginx."""
+        _ = self.nginx, self.haproxy
+        addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
+        until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
+
     def against(
         self, title: str, peer: str, pid: int, *loads: Callable[[], float]
     ) -> list[list[float]]:
@@ -119,14 +125,11 @@ class Bench:
 
         The backend must see the client's IP through a Service, and the node's through HAProxy.
         """
-        _ = self.nginx
-        haproxy = self.haproxy
-        addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
-        until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
+        self.wait_for_http()
         source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
         urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
-        return self.against(title, "HAProxy", haproxy, *loads)
+        return self.against(title, "HAProxy", self.haproxy, *loads)
 
     def connections(self) -> None:
         rounds = self.http("new connections, source address kept", "-H", "Connection: close")
@@ -143,13 +146,11 @@ class Bench:
             return float(received["bytes"]) / 1e6
 
         self.lab.start("iperf3", "-s", "-4", "-i0", pod=self.backend)
-        haproxy = self.haproxy
         listening = self.backend.command("ss", "-Hltn", f"sport = {BULK_PORT}")
         until(lambda: run(*listening))  # a probe connection would start a test run
-        until(lambda: is_listening(self.cluster_ip, HTTP_PORT))
-        until(lambda: is_listening(self.peer_ip, HTTP_PORT))
+        self.wait_for_http()
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
-        rounds = self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
+        rounds = self.against("bulk transfer, MB", "HAProxy", self.haproxy, *loads)
         title = "bulk transfer through a Service"
         record_cluster(title, "MB/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
