@@ -1,7 +1,7 @@
 """A copy of a prepared cluster beside preparing it again, and the memory and pause of a save.
 
 Run as root: .venv/bin/python tests/benchmarks/bench_copies.py [--rounds N]
-The clusters are rootless, with --full. docs/performance.md has the method.
+The clusters are rootless, with --full. docs/performance-methods.md has the method.
 """
 
 import argparse

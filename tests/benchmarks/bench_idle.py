@@ -3,7 +3,7 @@
 Run: .venv/bin/python tests/benchmarks/bench_idle.py [--kube-apiserver FILE]    (3 minutes)
 
 kube-controller-manager and kube-scheduler must be next to kube-apiserver, and etcd on the PATH.
-Both clusters run at once. The method is in docs/performance.md.
+Both clusters run at once. The method is in docs/performance-methods.md.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 """Programs under the tracer, beside a native run and proot.
 
 Run: .venv/bin/python tests/benchmarks/bench_tracer.py [--proot FILE] [--baseline DIR] [--rounds N]
-It needs Debian's PostgreSQL and a JVM. docs/performance.md has the method.
+It needs Debian's PostgreSQL and a JVM. docs/performance-methods.md has the method.
 """
 
 import argparse

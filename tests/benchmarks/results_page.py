@@ -28,6 +28,7 @@ README = ROOT / "README.md"
 FIRST_POD = "one node: from nothing to a Ready pod"
 MEMORY = "one node: memory with 56 pods"
 HEADLINES = {
+    r"(?<=it starts in )[\d.]+(?= s\b)": ("first start, 1 store and 1 node", "ours"),
     r"(?<=Ready pod in )[\d.]+(?= s\b)": (FIRST_POD, "ours"),
     r"(?<=Kubernetes takes )[\d.]+(?= s\b)": (FIRST_POD, "theirs"),
     r"(?<=56 pods in )\d+(?= MiB)": (MEMORY, "ours"),
