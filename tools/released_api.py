@@ -44,11 +44,20 @@ pattern.
 INTERNAL_MEMBERS = {
     "pybernetes.client.ObjectsClient": {"gate", "metrics", "watches"},
     "pybernetes.client.settle.Components": {"absent"},
+    "pybernetes.pytest.AsyncNodeFault": {"__init__"},
+    "pybernetes.pytest.AsyncNodes": {"__init__"},
     "pybernetes.pytest.Cluster": {"event_reader"},
     "pybernetes.pytest.Clusters": {"claim_node_faults"},
-    "pybernetes.pytest.Nodes": {"claim", "close", "describe_healed"},
+    "pybernetes.pytest.NodeFault": {"__init__"},
+    "pybernetes.pytest.Nodes": {"__init__", "claim", "close", "describe_healed"},
 }
-"""The members that only our other modules use. They have no underscore, but are not released."""
+"""The members that only our other modules use. They look public, but are not released."""
+INTERNAL_KEYWORDS = {
+    "pybernetes.client.ObjectsClient.watch": {"on_open"},
+    "pybernetes.pytest.Cluster.__init__": {"annotations", "summary"},
+    "pybernetes.pytest.Clusters.__init__": {"keeps_namespaces", "summary"},
+}
+"""Likewise, the optional keyword parameters of methods that only our other modules pass."""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")
@@ -100,7 +109,9 @@ def class_entries(path: str, cls: type) -> Entries:
         is_method = inspect.isfunction(member) or inspect.ismethod(member)
         # the placeholder __init__ of a Protocol
         if is_method and member.__name__ != "_no_init_or_replace_init":
-            yield f"def {path}.{name}", parameters(member)
+            internal = INTERNAL_KEYWORDS.get(f"{path}.{name}", set())
+            released = [each for each in parameters(member) if each not in internal]
+            yield f"def {path}.{name}", released
 
 
 def module_entries(path: str, pattern: str) -> Entries:
