@@ -105,7 +105,7 @@ class Bench:
         config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
         return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
 
-    def wait_for_http(self) -> None:
+    def start_http_servers(self) -> None:
         """Start nginx and HAProxy, and wait until both proxies accept connections for nginx."""
         _ = self.nginx, self.haproxy
         addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
@@ -125,7 +125,7 @@ class Bench:
 
         The backend must see the client's IP through a Service, and the node's through HAProxy.
         """
-        self.wait_for_http()
+        self.start_http_servers()
         source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
         urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
@@ -148,7 +148,7 @@ class Bench:
         self.lab.start("iperf3", "-s", "-4", "-i0", pod=self.backend)
         listening = self.backend.command("ss", "-Hltn", f"sport = {BULK_PORT}")
         until(lambda: run(*listening))  # a probe connection would start a test run
-        self.wait_for_http()
+        self.start_http_servers()  # so the proxies are probed through nginx
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
         rounds = self.against("bulk transfer, MB", "HAProxy", self.haproxy, *loads)
         title = "bulk transfer through a Service"

@@ -15,7 +15,7 @@ def own_network() -> Iterator[None]:
 
 @contextmanager
 def restoring_namespace(kind: str) -> Iterator[None]:
-    """Move this thread back to its present namespace of a kind when the block ends."""
+    """On exit, return this thread to its present namespace. `kind` is a name in /proc/PID/ns."""
     with open(f"/proc/thread-self/ns/{kind}", "rb") as original:
         try:
             yield

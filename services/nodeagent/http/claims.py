@@ -51,12 +51,12 @@ class PvcMetrics:
 
 def _volume_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
     """Yield the name and /proc path of each mount and device of a running container."""
-    # without a pid, a container has no process on this host
+    # Skip containers without a pid: they have no process on this host.
     pids = {run.name: run.pid for run in observed.running() if run.pid}
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         if container.name not in pids:
             continue
-        root = f"/proc/{pids[container.name]}/root"
+        root = f"/proc/{pids[container.name]}/root"  # a relative mountPath starts here too
         for mount in container.volume_mounts:
             yield mount.name, f"{root}/{mount.mount_path}"
         for device in container.volume_devices:

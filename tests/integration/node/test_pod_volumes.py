@@ -307,7 +307,7 @@ def create_local_pvc(
 
 
 def pvc_bytes(cluster: LocalCluster, name: str, figure: str) -> float:
-    """Return one of a PVC's sizes, from the node of the pod that has the PVC's name."""
+    """Return `kubelet_volume_stats_FIGURE_bytes` of a PVC. Its pod must have the same name."""
     node = cluster.kubectl("get", "pod", name, "-o=jsonpath={.spec.nodeName}")
     scrape = Scrape(cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics"))
     metric = f"kubelet_volume_stats_{figure}_bytes"
