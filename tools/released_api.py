@@ -57,7 +57,7 @@ INTERNAL_KEYWORDS = {
     "pybernetes.pytest.Cluster.__init__": {"annotations", "summary"},
     "pybernetes.pytest.Clusters.__init__": {"keeps_namespaces", "summary"},
 }
-"""Likewise, the optional keyword parameters of methods that only our other modules pass."""
+"""The keyword parameters that only our other modules pass. They are not released either."""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")

@@ -171,7 +171,7 @@ def _watch_in_thread(pid: int) -> int:
         try:
             os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # leaves the child unreaped
         except ChildProcessError:
-            # Poll the process until it exits, or until the caller closes its end of the pipe.
+            # It is not our child. Poll until it exits, or the caller closes its end of the pipe.
             pipe_poll = select.poll()
             wait_ms = 1
             pipe_poll.register(write_end, select.POLLERR)
