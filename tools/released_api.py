@@ -41,23 +41,23 @@ MODULES = {
 """The public names of each module: its `__all__`, or the names defined in it that match the
 pattern.
 """
-INTERNAL_MEMBERS = {
+INTERNAL = {
     "pybernetes.client.ObjectsClient": {"gate", "metrics", "watches"},
+    "pybernetes.client.ObjectsClient.watch": {"on_open"},
     "pybernetes.client.settle.Components": {"absent"},
     "pybernetes.pytest.AsyncNodeFault": {"__init__"},
     "pybernetes.pytest.AsyncNodes": {"__init__"},
     "pybernetes.pytest.Cluster": {"event_reader"},
+    "pybernetes.pytest.Cluster.__init__": {"annotations", "summary"},
     "pybernetes.pytest.Clusters": {"claim_node_faults"},
+    "pybernetes.pytest.Clusters.__init__": {"keeps_namespaces", "summary"},
     "pybernetes.pytest.NodeFault": {"__init__"},
     "pybernetes.pytest.Nodes": {"__init__", "claim", "close", "describe_healed"},
 }
-"""The members that only our other modules use. They look public, but are not released."""
-INTERNAL_KEYWORDS = {
-    "pybernetes.client.ObjectsClient.watch": {"on_open"},
-    "pybernetes.pytest.Cluster.__init__": {"annotations", "summary"},
-    "pybernetes.pytest.Clusters.__init__": {"keeps_namespaces", "summary"},
-}
-"""The keyword parameters that only our other modules pass. They are not released either."""
+"""The members of classes, and the keywords of methods, that only our other modules use.
+
+They look public, but are not released.
+"""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "pod_signer", "robustness", "simulated_store")
@@ -101,7 +101,7 @@ def class_entries(path: str, cls: type) -> Entries:
     for base in cls.__mro__:
         if base.__module__.startswith("pybernetes."):
             names |= {*vars(base), *inspect.get_annotations(base), *instance_attributes(base)}
-    names -= INTERNAL_MEMBERS.get(path, set())
+    names -= INTERNAL.get(path, set())
     public = sorted(name for name in names if not name.startswith("_"))
     yield f"class {path}", public
     for name in (*sorted(names & {"__init__", "__call__"}), *public):
@@ -109,7 +109,7 @@ def class_entries(path: str, cls: type) -> Entries:
         is_method = inspect.isfunction(member) or inspect.ismethod(member)
         # the placeholder __init__ of a Protocol
         if is_method and member.__name__ != "_no_init_or_replace_init":
-            internal = INTERNAL_KEYWORDS.get(f"{path}.{name}", set())
+            internal = INTERNAL.get(f"{path}.{name}", set())
             released = [each for each in parameters(member) if each not in internal]
             yield f"def {path}.{name}", released
 
