@@ -14,7 +14,7 @@ import shutil
 import sys
 import time
 from collections.abc import Callable
-from functools import cached_property, partial
+from functools import partial
 from ipaddress import IPv4Address
 
 from network_lab import (
@@ -94,20 +94,17 @@ class Bench:
         self.cluster_ip = bench.service("backend", "backend", HTTP_PORT, BULK_PORT)
         self.peer_ip = str(IPv4Address(bench.spec.dns_address) + 1)
         self.services = 0
-
-    @cached_property
-    def haproxy(self) -> int:
-        config = HAPROXY.format(address=self.peer_ip, backend=self.backend.address)
-        return self.lab.start("haproxy", "-db", "-f", self.lab.file("haproxy.cfg", config))
-
-    @cached_property
-    def nginx(self) -> int:
-        config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
-        return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
+        self.haproxy_pid = 0
 
     def start_http_servers(self) -> None:
-        """Start nginx and HAProxy, and wait until both proxies accept connections for nginx."""
-        _ = self.nginx, self.haproxy
+        """Start nginx and HAProxy, once. Wait until both proxies accept connections for nginx."""
+        if self.haproxy_pid:
+            return
+        nginx_config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
+        self.lab.start("nginx", "-e", "stderr", "-c", nginx_config, pod=self.backend)
+        haproxy_text = HAPROXY.format(address=self.peer_ip, backend=self.backend.address)
+        haproxy_config = self.lab.file("haproxy.cfg", haproxy_text)
+        self.haproxy_pid = self.lab.start("haproxy", "-db", "-f", haproxy_config)
         addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
         until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
 
@@ -129,7 +126,7 @@ class Bench:
         source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
         urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
-        return self.against(title, "HAProxy", self.haproxy, *loads)
+        return self.against(title, "HAProxy", self.haproxy_pid, *loads)
 
     def connections(self) -> None:
         rounds = self.http("new connections, source address kept", "-H", "Connection: close")
@@ -150,7 +147,7 @@ class Bench:
         until(lambda: run(*listening))  # a probe connection would start a test run
         self.start_http_servers()  # so the proxies are probed through nginx
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
-        rounds = self.against("bulk transfer, MB", "HAProxy", self.haproxy, *loads)
+        rounds = self.against("bulk transfer, MB", "HAProxy", self.haproxy_pid, *loads)
         title = "bulk transfer through a Service"
         record_cluster(title, "MB/s", *rounds, peer=f"HAProxy {version('haproxy', '-v')}")
 
