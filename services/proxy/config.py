@@ -34,7 +34,9 @@ class Config(ComponentOptions):
         "10.96.0.0/16", "IP range of Services; within 127.0.0.0/8 when rootless"
     )
     private_service_cidr: str = option(
-        "", "IP range of a rootless cluster's ClusterIPs, if --service-cidr only stands for it"
+        "",
+        "IP range of a rootless cluster's private ClusterIPs; --service-cidr must then be the "
+        "same range within 127.0.0.0/8, where the proxy listens for them",
     )
     load_balancer_cidr: str = option(
         "", "IP range of load balancers; this machine takes all its addresses as its own"
