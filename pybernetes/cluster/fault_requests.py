@@ -7,7 +7,6 @@ import select
 import socket
 import time
 from collections.abc import Collection, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -91,6 +90,8 @@ def _ask(
     """Send a request to enforcers at the same time; return the response of each."""
     if not enforcers:
         return {}
+    from concurrent.futures import ThreadPoolExecutor  # slow to import, and `up` rarely needs it
+
     with ThreadPoolExecutor(len(enforcers)) as threads:
         responses = threads.map(lambda enforcer: _ask_one(spec, enforcer, request), enforcers)
         return dict(zip(enforcers, responses, strict=True))
