@@ -92,7 +92,7 @@ clients: setup  ## download kubectl and helm into .clients/bin, for the tests
 	$(BIN)/python tools/clients.py
 
 .PHONY: try-clients
-try-clients: setup
+try-clients: setup  ## like clients, but continue if the download fails
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 
 upgrade: setup  ## upgrade all dependencies and rewrite constraints.txt
