@@ -35,8 +35,8 @@ class Config(ComponentOptions):
     )
     private_service_cidr: str = option(
         "",
-        "IP range of a rootless cluster's private ClusterIPs; --service-cidr must then be the "
-        "same range within 127.0.0.0/8, where the proxy listens for them",
+        "IP range of a rootless cluster's private ClusterIPs, such as 10.96.0.0/16; "
+        "--service-cidr must then be its loopback form, 127.96.0.0/16, where the proxy listens",
     )
     load_balancer_cidr: str = option(
         "", "IP range of load balancers; this machine takes all its addresses as its own"

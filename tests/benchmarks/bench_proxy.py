@@ -145,7 +145,7 @@ class Bench:
         self.lab.start("iperf3", "-s", "-4", "-i0", pod=self.backend)
         listening = self.backend.command("ss", "-Hltn", f"sport = {BULK_PORT}")
         until(lambda: run(*listening))  # a probe connection would start a test run
-        self.start_http_servers()  # so the proxies are probed through nginx
+        self.start_http_servers()  # probes the proxies on nginx's port instead
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
         rounds = self.against("bulk transfer, MB", "HAProxy", self.haproxy_pid, *loads)
         title = "bulk transfer through a Service"

@@ -24,7 +24,7 @@ class Response(NamedTuple):
 def fetch(
     request: Request | str, tls: ssl.SSLContext | None = None, *, timeout_s: float = TIMEOUT_S
 ) -> Response:
-    """Return the whole response to a request. Raises OSError or HTTPException if none arrives."""
+    """Return the whole response to a request, or raise OSError or HTTPException."""
     with send(request, tls, timeout_s=timeout_s) as response:
         return Response(response.status, response.read().decode())
 
