@@ -137,11 +137,17 @@ class Application:
         self._expect_pods(app, 1, lambda pod: pod_states.termination(pod) is not None)
 
     def expect_healthy(self, app: str, for_s: float) -> None:
-        """Expect no container to end."""
+        """Expect no container to end, even with exit code 0."""
+
+        def is_alive(pod: Json) -> bool:
+            if pod["status"]["phase"] == "Succeeded":
+                raise Failure("the pod has succeeded")
+            return True
+
         deadline_s = time.monotonic() + for_s
         while time.monotonic() < deadline_s:
             time.sleep(POLL_S)
-            self._expect_pods(app, 1, lambda _: True)
+            self._expect_pods(app, 1, is_alive)
 
     def _expect_pods(self, app: str, count: int, is_done: Callable[[Json], bool]) -> None:
         blocked_since_s: dict[str, float] = {}

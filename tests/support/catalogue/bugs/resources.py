@@ -147,9 +147,12 @@ def shared_memory_is_too_small(app: Application) -> None:
         - command: [sh, -c, "dd if=/dev/zero of=/cache/file bs=1M count=5; exec web"]
           volumeMounts: [{name: cache, mountPath: /cache}]
     """,
-    symptom="Evicted|exit code 137",
+    symptom="Evicted|exit code 137|has succeeded",
 )
 def cache_outgrows_its_empty_dir(app: Application) -> None:
-    """The writes succeed, and the node evicts the pod later."""
+    """The writes succeed, and the node evicts the pod later.
+
+    If the server exits with 0 in time, a kubelet reports the pod as `Succeeded`, without a reason.
+    """
     app.expect_ready("cache")
-    app.expect_healthy("cache", for_s=120)  # a busy kubelet can take over a minute
+    app.expect_healthy("cache", for_s=60)
