@@ -67,7 +67,8 @@ def active_faults(cluster):
 @contextmanager
 def interrupted_at(marker, arguments, signal_number):
     """Run a command until it prints the marker, run the block, and then send it a signal."""
-    with subprocess.Popen([PYBERNETES, *arguments], stdout=subprocess.PIPE, text=True) as process:
+    command = ["env", "--default-signal=INT", PYBERNETES, *arguments]  # background jobs ignore it
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert any(marker in line for line in process.stdout)
             yield process
