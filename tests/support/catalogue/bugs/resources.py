@@ -35,19 +35,22 @@ def heap_exceeds_the_memory_limit(app: Application) -> None:
             - -ISc
             - |
               import sys, time
-              deadline = time.monotonic() + 8
-              needed = time.process_time() + 0.5
+              deadline = time.monotonic() + 20
+              needed = time.process_time() + 0.3
               while time.process_time() < needed:
                   if time.monotonic() > deadline:
                       sys.exit("missed the deadline")
-          resources: {limits: {cpu: 40m}}  # bug
+          resources: {limits: {cpu: 10m}}  # bug
           resources: {requests: {cpu: 500m}}  # fix
     """,
     symptom="missed the deadline",
     limit="CPU and memory limits",
 )
 def cpu_limit_throttles_the_work(app: Application) -> None:
-    """Half a second of work takes 12 s, however idle the node is."""
+    """0.3 s of work takes 30 s, however idle the node is.
+
+    The limit is the lowest that the kernel enforces, so that the twin passes on a busy host too.
+    """
     app.expect_success("worker")
 
 
