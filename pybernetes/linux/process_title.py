@@ -16,9 +16,9 @@ from .process_table import CUT_OFF
 def set_process_title(name: str, command: str) -> None:
     """Show `command` as the command line, and `name` as the short name.
 
-    /proc/PID/cmdline reads the argument memory, and continues into the environment's if the last
-    byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
-    The command line stays as it is if that memory cannot be found.
+    /proc/PID/cmdline reads the argument memory. If its last byte is not zero, it continues into the
+    environment's, but only up to one page in all. Source: Linux fs/proc/base.c, get_mm_cmdline.
+    A longer title is truncated. The command line stays as it is if that memory cannot be found.
     """
     if not IS_LINUX:  # on macOS, `forks.run_as` sets the title
         return
@@ -31,12 +31,12 @@ def set_process_title(name: str, command: str) -> None:
     if (memory := _argument_memory()) is None:
         return
     start, args_end, env_end = memory
-    # The title and its final zero byte must fit before `env_end`. A short title is padded with
-    # zeros, to erase the rest of the old arguments.
-    room = env_end - start - 1
+    readable_end = max(args_end, start + os.sysconf("SC_PAGE_SIZE"))
+    room = min(env_end, readable_end) - start - 1  # without the final zero byte
     text = os.fsencode(command)
     if len(text) > room:
         text = text[: room - len(CUT_OFF)] + CUT_OFF.encode()
+    # A short title is padded with zeros, to erase the rest of the old arguments.
     size = max(len(text) + 1, args_end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
 

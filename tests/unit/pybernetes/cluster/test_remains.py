@@ -107,7 +107,9 @@ def test_the_services_of_an_older_release_are_killed(start, tmp_path):
     assert [service.poll() for service in services] == [-signal.SIGKILL] * 2
 
 
-def test_a_supervisor_whose_title_is_cut_off_names_no_directory(start):
+@pytest.mark.parametrize("padding_bytes", [0, 100_000], ids=["usual", "large environment"])
+def test_a_supervisor_whose_title_is_cut_off_names_no_directory(start, monkeypatch, padding_bytes):
+    monkeypatch.setenv("PADDING", "x" * padding_bytes)  # the title overwrites the environment
     long_path = "/a" * 500_000
     supervisor = start(TITLED.replace("sys.argv[1]", f"{SUPERVISE!r} + '/a' * 500_000"))
     supervisor.stdout.readline()
