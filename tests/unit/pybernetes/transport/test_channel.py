@@ -383,6 +383,7 @@ async def test_calls_create_no_reference_cycles() -> None:
         return sum(isinstance(each, Context | Call) for each in gc.get_objects())
 
     gc.collect()
+    left_by_other_tests = alive()
     gc.disable()
     try:
         async with serving() as (_, port), Channel(f"127.0.0.1:{port}") as channel:
@@ -393,7 +394,7 @@ async def test_calls_create_no_reference_cycles() -> None:
                 async for _ in channel.stream_stream("/t.T/Count")(iter([b"x"])):
                     pass
                 channel.unary_unary("/t.T/Echo")(b"wait").cancel()
-            await asyncio.sleep(0.05)
-            assert alive() <= 2  # a stack frame may still reference the most recent objects
+            # A stack frame may still reference the most recent objects.
+            assert await eventually(lambda: alive() - left_by_other_tests <= 2)
     finally:
         gc.enable()
