@@ -4,6 +4,7 @@
 the services from it.
 """
 
+import asyncio
 import sys
 from collections.abc import Callable
 from importlib import import_module
@@ -19,8 +20,9 @@ from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 from .workload import RELEASED
 
 Function = Callable[..., Any]
-BUGS: dict[str, tuple[tuple[str, ...], Function]] = {}
-"""Each `module:function` to patch and their replacement, keyed by invariant."""
+BUGS: dict[str, dict[str, Function]] = {}
+"""The replacement of each `module:function` to patch, keyed by invariant."""
+SLOW_STOP_S = 5
 
 _calls = count()
 
@@ -29,7 +31,7 @@ def bug(invariant: str, *targets: str) -> Callable[[Function], Function]:
     """Register a replacement for `module:function`; its first argument is the original."""
 
     def register(replacement: Function) -> Function:
-        BUGS[invariant] = targets, replacement
+        BUGS.setdefault(invariant, {}).update(dict.fromkeys(targets, replacement))
         return replacement
 
     return register
@@ -82,6 +84,14 @@ async def delete_without_grace(delete: Function, self: Any, request: Any, call: 
     if request.ref.name.startswith("members-"):
         request.options = b'{"gracePeriodSeconds": 0}'
     return await delete(self, request, call)
+
+
+@bug("I6", "services.nodeagent.pods.actions:PodActions.stop_containers")
+async def stop_slowly(stop: Function, self: Any, pod: Any, steps: Any, ip: str) -> None:
+    """Keep that container running until its successor has started, even on a busy host."""
+    if pod.metadata.name.startswith("members-"):
+        await asyncio.sleep(SLOW_STOP_S)
+    await stop(self, pod, steps, ip)
 
 
 @bug("I7", "services.controller.core.garbage.garbage:reconcile")
@@ -153,8 +163,7 @@ def log_queries_on_the_loop(lookup: Function, self: Any, name: bytes) -> Any:
 
 def plant(invariant: str) -> None:
     """Inject a bug by patching its target functions."""
-    targets, replacement = BUGS[invariant]
-    for target in targets:
+    for target, replacement in BUGS[invariant].items():
         module, _, path = target.partition(":")
         *classes, name = path.split(".")
         owner: Any = import_module(f"pybernetes.{module}")
