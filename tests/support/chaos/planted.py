@@ -17,21 +17,28 @@ from msgspec.structs import replace
 from pybernetes.cli import main as cli
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
-from .workload import RELEASED
+from .workload import RELEASED, STATEFULSET
 
 Function = Callable[..., Any]
 BUGS: dict[str, dict[str, Function]] = {}
 """The replacement of each `module:function` to patch, keyed by invariant."""
-SLOW_STOP_S = 5
+STATEFULSET_POD_PREFIX = f"{STATEFULSET}-"
+STOP_DELAY_S = 5
+"""Longer than the replacement of a deleted pod takes to start, even on a busy host."""
 
 _calls = count()
 
 
 def bug(invariant: str, *targets: str) -> Callable[[Function], Function]:
-    """Register a replacement for `module:function`; its first argument is the original."""
+    """Register a replacement for `module:function`; its first argument is the original.
+
+    All replacements of one invariant are injected together, as one bug.
+    """
 
     def register(replacement: Function) -> Function:
-        BUGS.setdefault(invariant, {}).update(dict.fromkeys(targets, replacement))
+        replacements = BUGS.setdefault(invariant, {})
+        for target in targets:
+            replacements[target] = replacement
         return replacement
 
     return register
@@ -72,7 +79,7 @@ def move_finished_pods(put: Function, self: Any, key: bytes, value: bytes, lease
 async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
     """The node starts the containers of the StatefulSet twice."""
     await start(self, uid, run)
-    if "members-" in str(run.spec()):
+    if STATEFULSET_POD_PREFIX in str(run.spec()):
         pod = PodFiles(run.path.parents[2])
         path = pod.run("witness", int(run.path.name) + 1).path
         await start(self, uid, await self._engine.create(path, run.spec()))
@@ -81,16 +88,16 @@ async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
 @bug("I6", "services.apiserver.servicers.objects:ObjectsServicer.Delete")
 async def delete_without_grace(delete: Function, self: Any, request: Any, call: Any) -> Any:
     """Remove a StatefulSet's pod from the API before its container has stopped."""
-    if request.ref.name.startswith("members-"):
+    if request.ref.name.startswith(STATEFULSET_POD_PREFIX):
         request.options = b'{"gracePeriodSeconds": 0}'
     return await delete(self, request, call)
 
 
 @bug("I6", "services.nodeagent.pods.actions:PodActions.stop_containers")
-async def stop_slowly(stop: Function, self: Any, pod: Any, steps: Any, ip: str) -> None:
-    """Keep that container running until its successor has started, even on a busy host."""
-    if pod.metadata.name.startswith("members-"):
-        await asyncio.sleep(SLOW_STOP_S)
+async def stop_late(stop: Function, self: Any, pod: Any, steps: Any, ip: str) -> None:
+    """Delay the stop of a StatefulSet's containers, so that a deleted pod outlives its object."""
+    if pod.metadata.name.startswith(STATEFULSET_POD_PREFIX):
+        await asyncio.sleep(STOP_DELAY_S)
     await stop(self, pod, steps, ip)
 
 
