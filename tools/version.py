@@ -12,7 +12,7 @@ import subprocess
 import time
 from pathlib import Path
 
-RELEASE = "0.5.0"
+RELEASE = "0.6.0"
 ARCHIVED = "$Format:%ct %f$"
 """`git archive` replaces this with the commit's time and subject; see .gitattributes."""
 
