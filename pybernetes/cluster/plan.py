@@ -138,12 +138,7 @@ def _control_plane(spec: ClusterSpec) -> list[Process]:
         *_flags_from_settings(spec, Service.CONTROLLER),
         f"--load-balancer-cidr={spec.load_balancer_range}",
     )
-    scheduler = _client_process(
-        spec,
-        "scheduler",
-        *_scheduler_config_flags(spec),
-        *_flags_from_settings(spec, Service.SCHEDULER),
-    )
+    scheduler = _client_process(spec, "scheduler", *_scheduler_config_flags(spec))
     return [*_stores(spec), _apiserver(spec), scheduler, controller]
 
 

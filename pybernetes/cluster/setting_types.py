@@ -56,7 +56,6 @@ class Service(Enum):
 
     STORE = auto()
     APISERVER = auto()
-    SCHEDULER = auto()
     CONTROLLER = auto()
     NODE_AGENT = auto()
     PROXY = auto()

@@ -52,13 +52,7 @@ class ClusterSettings:
     strict: bool = Setting(
         False,
         "expose bugs that a default cluster hides, as Kubernetes would; implies --full",
-        passed_to=(
-            Service.APISERVER,
-            Service.SCHEDULER,
-            Service.CONTROLLER,
-            Service.NODE_AGENT,
-            Service.PROXY,
-        ),
+        passed_to=(Service.APISERVER, Service.NODE_AGENT, Service.PROXY),
         inherited_by=Machines.ALL,
         is_in_bootstrap_kubeconfig=True,
     ).field()

@@ -5,6 +5,9 @@ from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
 
+TOLERATION_S: Final = 300
+"""How long Kubernetes lets any pod stay on a NotReady node, unless the pod says otherwise."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Waits:
@@ -33,7 +36,7 @@ class Waits:
 
 KUBERNETES: Final = Waits(
     node_monitor_grace_s=50,
-    controlled_pod_toleration_s=300,
+    controlled_pod_toleration_s=TOLERATION_S,
     node_taint_period_s=10,
     pull_retry_initial_s=10,
     pull_retry_max_s=300,

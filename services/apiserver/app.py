@@ -42,7 +42,6 @@ async def start(
         tasks,
         base.caches.unreadable.report_conversion_failure,
         record_webhook_call,
-        is_strict=config.strict,
     )
     writes = api.build_write_path(base, record_webhook_call)
     crd_controller = background.start_crd_controller(base, writes.registry)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pybernetes.component.config import check_address, checking, option
+from pybernetes.contracts import waits
 from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
@@ -37,7 +38,9 @@ class Config(FlowControlOptions):
     listen: str = option(
         "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
     )
-    strict: bool = option(False, "forgive nothing that Kubernetes does not")
+    strict: bool = option(
+        True, "treat another spelling of an opaque JSON value as a change, as Kubernetes does"
+    )
     node_faults: Path | None = option(None, "directory with the faults of `pybernetes node`")
     extra_listen: str = option(
         "", "second address like --listen, for pods that cannot reach that one"
@@ -114,7 +117,7 @@ class Config(FlowControlOptions):
         alias="--service-cluster-ip-range",
     )
     rootless: bool = option(
-        False, "allow endpoints in 127.0.0.0/8, as a --service-cidr in that range does"
+        False, "allow endpoints in 127/8 outside 127.0.0.0/24, as a --service-cidr in 127/8 does"
     )
     load_balancer_cidr: str = option(
         "", "range that is not chosen for cluster IPs before 1.33, which has no IPAddress objects"
@@ -133,7 +136,9 @@ class Config(FlowControlOptions):
         " servers; use it when several share a store) or none",
     )
     default_toleration_s: int = option(
-        300, "default tolerationSeconds for the not-ready and unreachable node taints", minimum=0
+        waits.TOLERATION_S,
+        "default tolerationSeconds for the not-ready and unreachable node taints",
+        minimum=0,
     )
     controlled_pod_toleration_s: int | None = option(
         None,

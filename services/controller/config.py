@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.component.options import ComponentOptions
+from pybernetes.contracts import waits
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.primitives.unset import UnsetFloat, is_unset
 
@@ -32,10 +33,8 @@ ALIASES = {
 }
 """The older names that kube-controller-manager still accepts."""
 
-KUBERNETES_GRACE_S = 50.0
-"""kube-controller-manager's --node-monitor-grace-period since 1.32."""
-KUBERNETES_GRACE_SINCE_MINOR = 32
-"""Older releases have the same default as --node-monitor-grace-s."""
+GRACE_BEFORE_1_32_S = 40.0
+"""kube-controller-manager's --node-monitor-grace-period in older releases."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,7 +42,6 @@ class Config(ComponentOptions):
     """The built-in controllers (kube-controller-manager)."""
 
     listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")
-    strict: bool = option(False, "forgive nothing that Kubernetes does not")
     leader_elect: bool = option(True, "use leader election, so that only one replica is active")
     identity: str = option(
         "", "holder identity in the leader election Lease; if empty, host name and --listen"
@@ -53,16 +51,21 @@ class Config(ComponentOptions):
     )
     concurrent_syncs: int = option(5, "objects that each controller reconciles concurrently")
     node_monitor_grace_s: float = option(
-        UnsetFloat(40.0),
-        "seconds without a heartbeat before a node is marked not ready; --strict makes the"
-        " default 50 since Kubernetes 1.32",
+        UnsetFloat(waits.KUBERNETES.node_monitor_grace_s),
+        "seconds without a heartbeat before a node is marked not ready; before Kubernetes 1.32,"
+        f" the default is {GRACE_BEFORE_1_32_S:g}",
+    )
+    node_taint_period_s: float = option(
+        float(waits.KUBERNETES.node_taint_period_s),
+        "seconds between the NoExecute taints of two failed nodes in one zone",
     )
     node_monitor_period_s: float = option(
         5.0,
         "seconds between API server checks; missed node heartbeats count only while it responds",
     )
     default_toleration_s: int = option(
-        300, "seconds before a pod with no matching toleration is evicted from a not-ready node"
+        waits.TOLERATION_S,
+        "seconds before a pod with no matching toleration is evicted from a not-ready node",
     )
     controlled_pod_toleration_s: int | None = option(
         None, "--default-toleration-s for pods that have a controller; if unset, the same value"
@@ -101,11 +104,10 @@ class Config(ComponentOptions):
     )
 
     def __post_init__(self) -> None:
-        """Apply the defaults of --strict, then validate. Raises ValueError."""
+        """Apply the emulated release's defaults, then validate. Raises ValueError."""
         ComponentOptions.__post_init__(self)
-        has_longer_grace = self.strict and self.release.minor >= KUBERNETES_GRACE_SINCE_MINOR
-        if has_longer_grace and is_unset(self.node_monitor_grace_s):
-            object.__setattr__(self, "node_monitor_grace_s", KUBERNETES_GRACE_S)
+        if self.release.predates("1.32") and is_unset(self.node_monitor_grace_s):
+            object.__setattr__(self, "node_monitor_grace_s", GRACE_BEFORE_1_32_S)
         for entry in self.controllers:
             if entry != "*" and _controller_name(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)
@@ -129,6 +131,7 @@ class Config(ComponentOptions):
             if getattr(self, name) <= 0:
                 raise ValueError(f"{_flag(name)}: must be more than 0")
         for name in (
+            "node_taint_period_s",
             "default_toleration_s",
             "controlled_pod_toleration_s",
             "horizontal_pod_autoscaler_downscale_stabilization_s",

@@ -12,7 +12,6 @@ class Config(ComponentOptions):
     """The scheduler (kube-scheduler): assigns pods to nodes."""
 
     listen: str = option("127.0.0.1:10259", "address for /metrics and /healthz (HTTPS) and gRPC")
-    strict: bool = option(False, "forgive nothing that Kubernetes does not")
     scheduler_name: str = option("default-scheduler", "schedule pods with this spec.schedulerName")
     config: Path | None = option(None, "KubeSchedulerConfiguration file")
     binds_max: int = option(64, "maximum number of concurrent bindings")

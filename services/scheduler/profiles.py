@@ -1,7 +1,6 @@
 """Builds scheduler profiles from the configuration, and loads out-of-tree plugins."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -36,7 +35,7 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
             profile = profile_of(cluster, named_settings, plugins, ignored_resources)
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
-        profiles.append(replace(profile, is_strict=config.strict))
+        profiles.append(profile)
     return tuple(profiles)
 
 

@@ -93,7 +93,8 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
         parsed.group not in _REVIEW_GROUPS
         and parsed.subresource not in _SUBRESOURCES_WITHOUT_STORAGE
     )
-    is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
+    has_delete_options = method == "DELETE" and bool(body)  # the server then ignores the query
+    is_dry_run = _asks_for_dry_run(body) if has_delete_options else "dryRun" in query
     version = query.text("resourceVersion")
     is_streaming_list = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
     is_cached_list = verb == "list" and version == "0"

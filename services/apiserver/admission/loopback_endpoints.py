@@ -36,7 +36,7 @@ No pod has such an address, whatever its status claims.
 
 
 class LoopbackEndpoints:
-    """Refuses new loopback addresses. A rootless cluster uses it only if it is strict."""
+    """Refuses new loopback addresses. An object keeps those that it already has."""
 
     name = "LoopbackEndpoints"
 

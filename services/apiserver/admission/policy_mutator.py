@@ -13,7 +13,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.types import Type
 
-from ..core import request_notes, strategies, trees
+from ..core import strategies, trees
 from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.rules.expressions import Fault
 from ..wire.decode import FieldValidation, normalised
@@ -139,20 +139,15 @@ class PolicyMutator(Cases[MutatingPolicy]):
         """Check a mutated object against its schema. Raises Fault, Internal.
 
         Kubernetes decodes a built-in kind strictly, and an error fails the request whatever the
-        failurePolicy. Differs: unless the cluster is strict, an unknown field only gets a warning,
-        and the failurePolicy applies to other errors.
+        failurePolicy.
         """
         is_built_in = not schema.handling
-        if is_built_in and self.settings.is_strict:
+        if is_built_in:
             return normalised(tree, schema, FieldValidation.STRICT, make_error=internal_error).tree
-        validation = FieldValidation.WARN if is_built_in else FieldValidation.IGNORE
         try:
-            decoded = normalised(tree, schema, validation)
+            return normalised(tree, schema, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise Fault(error.message) from None
-        for text in decoded.warnings:
-            request_notes.warn(f"a MutatingAdmissionPolicy has set an {text}")
-        return decoded.tree
 
 
 def _denial_prefix(case: Case[MutatingPolicy]) -> str:

@@ -21,5 +21,3 @@ class PolicySettings:
     """Returns the authorizers for CEL checks; available once the server is serving."""
     manifests: Manifests = field(default_factory=Manifests)
     """The admission webhooks and policies that come from files instead of the API."""
-    is_strict: bool = False
-    """Whether a JSON patch that breaks the object's schema always fails the request."""

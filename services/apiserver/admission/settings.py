@@ -37,7 +37,6 @@ class Settings:
     """Default tolerationSeconds for pods that have a controller; None means use `toleration_s`."""
     is_rootless: bool = False
     """Whether Services and pods have addresses in 127/8."""
-    is_strict: bool = False
     configurations: Mapping[str, Json]
     """Plugin configurations from the AdmissionConfiguration file, by plugin name."""
     make_namespace: Callable[[str], Awaitable[None]]

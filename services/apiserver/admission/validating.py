@@ -123,7 +123,6 @@ def _certificates(settings: Settings) -> Iterator[Validating]:
 def _networking(caches: Caches, settings: Settings) -> Iterator[Validating]:
     if "DenyServiceExternalIPs" in settings.enabled:
         yield DenyServiceExternalIPs()
-    if settings.is_strict or not settings.is_rootless:
-        yield LoopbackEndpoints(is_rootless=settings.is_rootless)
+    yield LoopbackEndpoints(is_rootless=settings.is_rootless)
     yield PublishedPorts(settings.authorizers)
     yield NetworkPolicyEnforcement(caches)

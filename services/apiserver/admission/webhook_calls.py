@@ -171,8 +171,7 @@ class WebhookCalls:
         except ApiError as error:
             raise _CallError(f"failed to call webhook: {error}", error.http_code) from None
         try:
-            if self._settings.is_strict:
-                replies.check_echo(response, reviews.KIND)
+            replies.check_echo(response, reviews.KIND)
             verdict = reviews.verdict(version, uid, response, is_mutating=self._stage == ADMIT)
         except ValueError as error:
             raise _CallError(f"received invalid webhook response: {error}") from None

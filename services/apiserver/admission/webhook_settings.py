@@ -30,8 +30,6 @@ class WebhookSettings:
     """Returns the authorizers for match conditions; available once the server is serving."""
     record: OutcomeRecorder
     """Receives the outcome of each call, for the Events about failing webhooks."""
-    is_strict: bool = False
-    """Whether the unused fields of a response are checked too."""
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)
     manifests: Manifests = field(default_factory=Manifests)
     """The webhooks and policies that come from files, and not from API objects."""

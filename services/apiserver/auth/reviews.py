@@ -42,10 +42,7 @@ class Reviews:
         need_admission: bool,
     ) -> None:
         self.need_admission = need_admission
-        """Whether admission webhooks are called for reviews, as in Kubernetes before 1.37.
-
-        Differs: only a strict cluster calls them.
-        """
+        """Whether admission webhooks are called for reviews, as in Kubernetes before 1.37."""
         self._authenticators = authenticators
         self._authorizers = authorizers
         self._clock = clock

@@ -81,13 +81,13 @@ class Handler:
         auditor: "Auditor | None" = None,
         flow_control: FlowControl | None = None,
         *,
-        is_strict: bool = False,
+        compares_bytes: bool = True,
     ) -> None:
         self._operations = operations
         self._documents = documents
         self._openid = openid
         self._streams = streams
-        self._verbs = Verbs(operations, clock, is_strict=is_strict)
+        self._verbs = Verbs(operations, clock, compares_bytes=compares_bytes)
         self._callers = callers
         self._auditor = auditor
         self._flow_control = flow_control

@@ -39,7 +39,7 @@ def has_initial_events(query: Query) -> bool:
     return query.text("resourceVersion") in ("", "0") or query.flag("sendInitialEvents")
 
 
-def write_options(request: Request, is_strict: bool) -> Options:
+def write_options(request: Request, *, compares_bytes: bool) -> Options:
     """Return the options of a write. Raises BadRequest, Invalid."""
     query = request.query
     manager = query.text("fieldManager")
@@ -59,7 +59,7 @@ def write_options(request: Request, is_strict: bool) -> Options:
         validation=field_validation(validation),
         manager=manager,
         force=query.flag("force"),
-        compares_bytes=is_strict,
+        compares_bytes=compares_bytes,
     )
 
 

@@ -37,10 +37,10 @@ _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 class Verbs:
     """Serves the requests for resources that `Handler` has authorized."""
 
-    def __init__(self, operations: Operations, clock: Clock, *, is_strict: bool) -> None:
+    def __init__(self, operations: Operations, clock: Clock, *, compares_bytes: bool) -> None:
         self._operations = operations
         self._clock = clock
-        self._is_strict = is_strict
+        self._compares_bytes = compares_bytes
         self.by_name: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
             "get": self._get,
             "list": self._list,
@@ -111,7 +111,7 @@ class Verbs:
         written = await self._operations.create(
             target,
             await request.read(),
-            request_options.write_options(request, self._is_strict),
+            request_options.write_options(request, compares_bytes=self._compares_bytes),
             user,
             request_options.media_type(request),
             needs_name=True,
@@ -124,7 +124,7 @@ class Verbs:
         written = await self._operations.update(
             target,
             await request.read(),
-            request_options.write_options(request, self._is_strict),
+            request_options.write_options(request, compares_bytes=self._compares_bytes),
             request_options.media_type(request),
             needs_name=True,
         )
@@ -139,7 +139,9 @@ class Verbs:
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         patch = PatchRequest(type_of_patch, await request.read())
         written = await self._operations.patch(
-            target, patch, request_options.write_options(request, self._is_strict)
+            target,
+            patch,
+            request_options.write_options(request, compares_bytes=self._compares_bytes),
         )
         return _write_response(renderer, written)
 
@@ -165,7 +167,7 @@ class Verbs:
 
     def _delete_query(self, request: Request, body: bytes) -> tuple[bool, Json]:
         """Return whether a DELETE's query asks for a dry run, and its other DeleteOptions."""
-        if body and self._is_strict:  # Kubernetes then ignores the query
+        if body:  # Kubernetes then ignores the query
             return False, {}
         return request_options.is_dry_run(request), request_options.delete_options_of(request.query)
 

@@ -48,8 +48,6 @@ class Conversions:
         tasks: asyncio.TaskGroup,
         report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
         record: OutcomeRecorder = lambda outcome: None,
-        *,
-        is_strict: bool = False,
     ) -> None:
         """`report` receives the keys of stored objects that failed conversion, and the reason.
 
@@ -59,7 +57,6 @@ class Conversions:
         self._webhooks = webhooks
         self._ids = ids
         self._record_outcome = record
-        self._is_strict = is_strict
         self.tasks = tasks
         """The task group in which watches start conversions, because they cannot await them."""
         self.in_flight: dict[tuple[Entry, str], asyncio.Event] = {}
@@ -103,8 +100,7 @@ class Conversions:
             response = await self._webhooks.call(webhook["clientConfig"], review, TIMEOUT_S)
         except ApiError as error:
             raise conversion.failed(subject, error.message) from None
-        if self._is_strict:
-            conversion.check_echo(response, subject)
+        conversion.check_echo(response, subject)
         converted_objects = conversion.converted(review, response, subject, is_list=is_list)
         for unconverted, converted in zip(missing, converted_objects, strict=True):
             crd_versions.cache_response(unconverted.obj, target_version, converted)

@@ -60,7 +60,6 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
         ids=base.ids,
         authorizers=lambda: authorizers,
         record=record_webhook_call,
-        is_strict=config.strict,
     )
     rbac = Rbac(base.caches)
     authorizers = authorizers_of(
@@ -72,7 +71,6 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
         is_rootless=config.rootless or ip_network(config.service_cidrs[0]).is_loopback,
-        is_strict=config.strict,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(base.served, registry, name),
         webhooks=webhook_settings,
@@ -81,7 +79,6 @@ def build_write_path(base: Foundation, record_webhook_call: OutcomeRecorder) -> 
             resources=base.served,
             authorizers=lambda: authorizers,
             manifests=webhook_settings.manifests,
-            is_strict=webhook_settings.is_strict,
         ),
         authorizers=authorizers,
         rbac=rbac,
@@ -150,7 +147,7 @@ def build_operations(base: Foundation, writes: WritePath, identity: Identity) ->
             identity.authenticators,
             identity.authorizers,
             base.clock,
-            need_admission=base.config.strict and base.served.release.predates("1.37"),
+            need_admission=base.served.release.predates("1.37"),
         ),
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(base.etcd, base.caches, identity.authorizers.check),

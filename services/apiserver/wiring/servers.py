@@ -96,7 +96,7 @@ def build_servers(
         authorizers=identity.authorizers,
         auditor=auditor,
         flow_control=flow_control,
-        is_strict=config.strict,
+        compares_bytes=config.strict,
     )
     http = HttpServer(
         listen=config.rest_addresses,

@@ -19,7 +19,7 @@ def decide(
     """
     decision = _choose_node(pod, profile, cluster, nominations, rng)
     # Kubernetes parses the preferences only if it has to score, and it never scores a single node.
-    if profile.is_strict and isinstance(decision, Assigned) and len(decision.totals) > 1:
+    if isinstance(decision, Assigned) and len(decision.totals) > 1:
         check_preferences(pod, profile)
     return decision
 

@@ -291,8 +291,6 @@ class Profile:
     """Whether a pod that waits in PreBind gets a nominatedNodeName."""
     release: Release = DEFAULT
     """The Kubernetes release that the cluster emulates."""
-    is_strict: bool = False
-    """Whether an invalid preferred node affinity fails a scheduling attempt, as in Kubernetes."""
 
     def held_back_by(self, pod: Pod) -> tuple[str, str] | None:
         """Return the name and reason of the PreEnqueue plugin that holds a pod back, or None.

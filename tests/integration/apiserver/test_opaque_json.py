@@ -34,7 +34,9 @@ LABEL = {"metadata": {"labels": {"a": "b"}}}
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    server = ApiServerProcess(tmp_path_factory.mktemp("opaque"), "pybernetes")
+    """A server that keeps the stored spelling of a value, unless the value changes."""
+    directory = tmp_path_factory.mktemp("opaque")
+    server = ApiServerProcess(directory, "pybernetes", flags=("--strict=false",))
     with server.running():
         yield server
 
@@ -182,8 +184,8 @@ def test_a_policy_can_read_an_opaque_value(tmp_path):
     assert "failed expression" in reply["message"]
 
 
-async def test_only_a_strict_servers_rest_api_takes_a_new_spelling_for_a_change(tmp_path):
-    server = ApiServerProcess(tmp_path, "pybernetes", flags=("--strict",))
+async def test_by_default_only_the_rest_api_takes_a_new_spelling_for_a_change(tmp_path):
+    server = ApiServerProcess(tmp_path, "pybernetes")
     claim = {"group": "resource.k8s.io", "version": "v1", "resource": "resourceclaims"}
     ref = pb.ResourceRef(**claim, namespace="default", name="a")
     with server.running():

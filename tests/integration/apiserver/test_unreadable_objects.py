@@ -160,7 +160,6 @@ async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> Non
         for url, options in (
             (f"{path}/readable", UNSAFE),
             (f"{path}/rest", {**UNSAFE, "dryRun": ["All"]}),
-            (f"{path}/rest?dryRun=All", UNSAFE),
             (f"{path}/rest", {**UNSAFE, "gracePeriodSeconds": 0}),
             (path, UNSAFE),
         ):
@@ -180,7 +179,7 @@ def test_1_37_allows_a_dry_run_of_an_unsafe_deletion(server: ApiServerProcess) -
     path = config_maps(server, "dry")
     key = b"/registry/configmaps/dry/a"
     put(server, {key: b"?"})
-    assert server.request("DELETE", f"{path}/a?dryRun=All", UNSAFE)[0] == 200
+    assert server.request("DELETE", f"{path}/a?dryRun=All&{OPTION}=true")[0] == 200
     assert server.request("DELETE", f"{path}/a", {**UNSAFE, "dryRun": ["All"]})[0] == 200
     assert list(stored_values(server, key)) == [key]
 

@@ -30,6 +30,7 @@ from tests.support.routes import gateway_crd, gateway_object, ingress, ingress_p
 from tests.support.waiting import until
 
 TIMEOUT_S = 60
+BACKEND_IP = "127.0.1.1"  # endpoints in 127.0.0.0/24 are invalid
 NODE_PORTS = range(32_767, 30_000, -1)
 
 
@@ -53,7 +54,7 @@ def in_process(pyb_factory: Clusters) -> Iterator[Cluster]:
 @pytest.fixture
 def shop(in_process: Cluster) -> Iterator[Pyb]:
     """A namespace whose Service `web` responds with the request's path."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), Echo) as server, in_process.namespace() as pyb:
+    with ThreadingHTTPServer((BACKEND_IP, 0), Echo) as server, in_process.namespace() as pyb:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             pyb.apply(*service("web", server.server_port))
@@ -63,7 +64,7 @@ def shop(in_process: Cluster) -> Iterator[Pyb]:
 
 
 def service(name: str, target: int, node_port: int = 0) -> list[Json]:
-    subsets = [{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"port": target}]}]
+    subsets = [{"addresses": [{"ip": BACKEND_IP}], "ports": [{"port": target}]}]
     port = {"port": 80, "nodePort": node_port}
     spec = {"ports": [port], "type": "NodePort" if node_port else "ClusterIP"}
     return [

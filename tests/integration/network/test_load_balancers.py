@@ -17,6 +17,7 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.testing.ports import free_port
 
 PORT = 8080
+BACKEND_IP = "127.0.1.1"  # endpoints in 127.0.0.0/24 are invalid
 
 
 @pytest.fixture(scope="module")
@@ -28,13 +29,13 @@ def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 @pytest.fixture
 def ns(two_nodes: Cluster) -> Iterator[Pyb]:
     """A namespace whose Service `web`, once created, has one endpoint on node-1."""
-    with two_nodes.namespace() as pyb, socket.create_server(("127.0.0.1", 0)) as backend:
+    with two_nodes.namespace() as pyb, socket.create_server((BACKEND_IP, 0)) as backend:
         endpoints = {
             "apiVersion": "discovery.k8s.io/v1",
             "kind": "EndpointSlice",
             "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
             "addressType": "IPv4",
-            "endpoints": [{"addresses": ["127.0.0.1"], "nodeName": "node-1"}],
+            "endpoints": [{"addresses": [BACKEND_IP], "nodeName": "node-1"}],
             "ports": [{"name": "", "port": backend.getsockname()[1]}],
         }
         pyb.apply(endpoints)

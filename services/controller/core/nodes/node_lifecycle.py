@@ -1,9 +1,9 @@
 """Node lifecycle: marks a node without heartbeats NotReady, taints it and marks its pods unready.
 
 The NoExecute taints evict the pods (`taint_eviction.py`). They are withheld while no node is ready,
-and for one grace period afterwards, while the other nodes reconnect.
-Source: Kubernetes pkg/controller/nodelifecycle. Differs: only in a strict cluster are NoExecute
-taints rate-limited, and withheld while most of a zone is down (`zones.py`).
+and for one grace period afterwards, while the other nodes reconnect. They are also rate-limited,
+and withheld while most of a zone is down (`zones.py`).
+Source: Kubernetes pkg/controller/nodelifecycle.
 """
 
 from collections.abc import Iterator

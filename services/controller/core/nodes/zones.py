@@ -15,10 +15,8 @@ from pybernetes.machinery.conditions import is_ready
 EXCLUDE_DISRUPTION: Final = "node.kubernetes.io/exclude-disruption"
 """The label of nodes that do not count when deciding how many nodes are down."""
 
-INTERVAL: Final = timedelta(seconds=10)
-"""The time between two nodes' taints. Source: --node-eviction-rate."""
 DISRUPTED_INTERVAL: Final = timedelta(seconds=100)
-"""The same in a large zone that is mostly down. Source: --secondary-node-eviction-rate."""
+"""Between two taints in a large, mostly down zone. Source: --secondary-node-eviction-rate."""
 SMALL_ZONE_NODES_MAX: Final = 50
 """Source: --large-cluster-size-threshold."""
 DISRUPTED_SHARE: Final = 0.55
@@ -42,7 +40,9 @@ class _Turn(NamedTuple):
 class Zones:
     """Counts the ready and unready nodes of each zone, and lets its nodes take turns."""
 
-    def __init__(self) -> None:
+    def __init__(self, interval: timedelta) -> None:
+        self._normal_interval = interval
+        """The time between two nodes' taints. Source: --node-eviction-rate."""
         self._members: dict[str, _Member] = {}
         self._counts: Counter[_Member] = Counter()
         self._last_turns: dict[Zone, _Turn] = {}
@@ -84,7 +84,7 @@ class Zones:
         size = ready + unready
         # The pods of a zone that is completely down move to other zones at the normal pace.
         if not ready or unready < DISRUPTED_NODES_MIN or unready / size < DISRUPTED_SHARE:
-            return INTERVAL
+            return self._normal_interval
         return DISRUPTED_INTERVAL if size > SMALL_ZONE_NODES_MAX else None
 
 

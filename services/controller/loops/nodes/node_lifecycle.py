@@ -8,7 +8,7 @@ from when the API server last became reachable (see `reachability`).
 """
 
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
@@ -55,7 +55,7 @@ class _Monitor:
         self._counted_not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
         """When the last outage of all nodes ended; None during one."""
-        self._zones = Zones() if config.strict else None
+        self._zones = Zones(timedelta(seconds=config.node_taint_period_s))
         self.reachability = Reachability(context, config)
         caches = context.caches
         self.controller: Controller[str, node_lifecycle.Observation] = context.controller(
@@ -102,7 +102,7 @@ class _Monitor:
         if is_suspect and await self._may_be_alive(name, lease):
             self._heartbeat_times[name] = now
             return replace(observed, heartbeat_at=now)
-        if self._zones is not None and node_lifecycle.awaits_no_execute_taint(observed):
+        if node_lifecycle.awaits_no_execute_taint(observed):
             return replace(observed, turn_at=self._zones.take_turn(node, now))
         return observed
 
@@ -152,7 +152,7 @@ class _Monitor:
         was_outage = self._any_ready_since is None
         if is_outage != was_outage:
             self._any_ready_since = None if is_outage else self._context.clock.now()
-        has_new_pace = self._zones is not None and self._zones.update(name, new)
+        has_new_pace = self._zones.update(name, new)
         if is_outage != was_outage or has_new_pace:
             for unready_name in self._not_ready:
                 self.controller.queue.add(unready_name)

@@ -1,8 +1,6 @@
 """NodeAffinity: required and preferred node affinity, by node labels.
 
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
-Differs: only in a strict cluster does a preferred term with an invalid value fail the pod's
-scheduling attempt.
 """
 
 import re

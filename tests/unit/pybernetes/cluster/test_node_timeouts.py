@@ -28,18 +28,18 @@ def timeouts(spec, environ):
 
 
 @pytest.mark.parametrize(("strict", "expected"), [(False, (8, 5)), (True, (50, 300))])
-def test_only_a_strict_cluster_has_the_timeouts_of_kubernetes(tmp_path, strict, expected):
+def test_no_strict_shortens_the_timeouts_of_kubernetes(tmp_path, strict, expected):
     spec = spec_of(tmp_path, strict=strict)
     assert timeouts(spec, {}) == timeouts_s(spec, {}) == expected
 
 
 @pytest.mark.parametrize(("version", "grace_s"), [("1.31", 40), ("1.32", 50)])
-def test_a_strict_cluster_has_the_grace_period_of_its_release(tmp_path, version, grace_s):
+def test_the_grace_period_is_that_of_the_release(tmp_path, version, grace_s):
     spec = replace(spec_of(tmp_path, strict=True), kubernetes_version=version)
     assert timeouts(spec, {}) == (grace_s, 300)
 
 
-def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
+def test_variables_shorten_the_timeouts(tmp_path):
     spec = spec_of(tmp_path, strict=True)
     environ = dict(zip(VARIABLES, ("40", "3"), strict=True))
     assert timeouts(spec, environ) == timeouts_s(spec, environ) == (40, 3)
@@ -48,7 +48,7 @@ def test_variables_shorten_the_timeouts_of_a_strict_cluster(tmp_path):
 
 @pytest.mark.core
 @pytest.mark.parametrize(("strict", "expected_s"), [(False, 300), (True, 7)])
-def test_only_a_strict_cluster_in_this_process_reads_the_variables(
+def test_a_cluster_in_this_process_reads_the_variables_unless_its_timeouts_are_short(
     pyb_factory, monkeypatch, strict, expected_s
 ):
     monkeypatch.setenv("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S", "7")

@@ -184,9 +184,12 @@ def test_a_worker_runs_no_control_plane_and_gets_only_local_sans():
     ]
 
 
-def test_a_multi_machine_cluster_uses_kubernetes_node_timeouts():
-    flags = " ".join(flag for each in plan.processes(machine(Path("/d"))) for flag in each.flags)
-    assert [name in flags for name in ("grace-s", "toleration-s", "heartbeat-s")] == [False] * 3
+@pytest.mark.parametrize("strict", [True, False])
+def test_a_multi_machine_cluster_uses_kubernetes_node_timeouts(strict):
+    spec = machine(Path("/d"), strict=strict)
+    flags = " ".join(flag for each in plan.processes(spec) for flag in each.flags)
+    names = ("grace-s", "taint-period-s", "toleration-s", "heartbeat-s")
+    assert [name for name in names if name in flags] == []
 
 
 def test_a_control_plane_machine_prefers_its_own_servers(tmp_path):

@@ -62,7 +62,8 @@ def test_a_post_is_a_write_if_it_stores_something(path: str, query: Query, is_wr
 @pytest.mark.parametrize(("options", "is_write"), [({}, True), ({"dryRun": ["All"]}, False)])
 def test_a_delete_asks_for_a_dry_run_in_its_body(options: Json, is_write: bool) -> None:
     for body in (orjson.dumps(options), protobuf("DeleteOptions", options)):
-        assert messages.describe("DELETE", f"{PODS}/web", NO_QUERY, body).is_write is is_write
+        for query in (NO_QUERY, Query([("dryRun", "All")])):
+            assert messages.describe("DELETE", f"{PODS}/web", query, body).is_write is is_write
 
 
 @pytest.mark.parametrize("is_protobuf", [False, True])

@@ -48,13 +48,12 @@ def labels(name: str, expression: str, reinvocation: str = "Never") -> tuple[Jso
     return policy(kind, name, mutations=[mutation], reinvocationPolicy=reinvocation)
 
 
-def chain(*policies: tuple[Json, Json], is_strict: bool = False) -> Chain:
+def chain(*policies: tuple[Json, Json]) -> Chain:
     objects = Objects(NAMESPACE, *(tree for pair in policies for tree in pair))
     settings = PolicySettings(
         objects=objects,
         resources=ServedResources(scheme.load()),
         authorizers=lambda: Authorizers(()),
-        is_strict=is_strict,
     )
     return Chain((MutatingAdmissionPolicy(settings),), (ValidatingAdmissionPolicy(settings),))
 
@@ -141,20 +140,11 @@ def adding(path: str, value: str, **spec: Any) -> tuple[Json, Json]:
     ("path", "error"),
     [("/colour", 'strict decoding error: unknown field "colour"'), ("/data", "cannot unmarshal")],
 )
-async def test_a_patch_that_breaks_the_schema_cannot_be_ignored_in_a_strict_cluster(
-    path: str, error: str
-) -> None:
+async def test_a_patch_that_breaks_the_schema_cannot_be_ignored(path: str, error: str) -> None:
     ignored = adding(path, "'red'", failurePolicy="Ignore")
-    assert (await admit(chain(ignored))).keys() == {"apiVersion", "kind", "metadata"}
     with pytest.raises(ApiError, match=f"^Internal error occurred: .*{error}") as caught:
-        await admit(chain(ignored, is_strict=True))
+        await admit(chain(ignored))
     assert caught.value.http_code == 500
-
-
-async def test_a_patch_of_an_unknown_field_gets_a_warning() -> None:
-    notes = request_notes.begin()
-    await admit(chain(adding("/colour", "'red'")))
-    assert notes.warnings == ['a MutatingAdmissionPolicy has set an unknown field "colour"']
 
 
 async def test_a_failed_mutation_is_invalid_and_a_misconfigured_policy_forbidden() -> None:

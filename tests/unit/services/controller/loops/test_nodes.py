@@ -30,7 +30,9 @@ def terminating(cluster):
 
 @pytest.fixture
 def monitored(start):
-    cluster = start("node-lifecycle", "taint-eviction", default_toleration_s=30)
+    cluster = start(
+        "node-lifecycle", "taint-eviction", node_monitor_grace_s=40, default_toleration_s=30
+    )
     for name in "ab":
         cluster.put(Node, name, status=ready())
         cluster.put(Pod, name, **pod(name))
@@ -213,8 +215,8 @@ def evicting(cluster):
     return [name for name in names if "NoExecute" in effects(cluster, name)]
 
 
-def test_a_strict_cluster_taints_one_dead_node_every_ten_seconds(start):
-    cluster = start("node-lifecycle", strict=True)
+def test_one_dead_node_is_tainted_every_ten_seconds(start):
+    cluster = start("node-lifecycle")
     for name in "abcd":
         cluster.put(Node, name, status=ready())
     renew(cluster, *"abcd", times=7)
@@ -229,22 +231,31 @@ def test_a_strict_cluster_taints_one_dead_node_every_ten_seconds(start):
     assert evicting(cluster) == ["a", "b"]
 
 
-@pytest.mark.parametrize(("strict", "count"), [(False, 3), (True, 1)])
-def test_a_strict_cluster_stops_evicting_while_most_nodes_are_down(start, strict, count):
-    cluster = start("node-lifecycle", strict=strict)
+def test_without_a_taint_period_dead_nodes_are_tainted_together(start):
+    cluster = start("node-lifecycle", node_taint_period_s=0)
+    for name in "abcd":
+        cluster.put(Node, name, status=ready())
+    renew(cluster, *"abcd", times=7)
+    renew(cluster, *"cd", times=4)
+    cluster.wait(1)
+    assert evicting(cluster) == ["a", "b"]
+
+
+def test_evictions_stop_while_most_nodes_are_down(start):
+    cluster = start("node-lifecycle")
     for name in "abcd":
         cluster.put(Node, name, status=ready())
     renew(cluster, *"abcd", times=7)
     cluster.edit(Node, "a", status=ready(False))
     renew(cluster, "d", times=20)
-    assert len(evicting(cluster)) == count
+    assert len(evicting(cluster)) == 1
     cluster.edit(Node, "c", status=ready())
     renew(cluster, *"cd", times=2)
     assert evicting(cluster) == ["a", "b"]
 
 
-def test_the_pods_of_a_zone_that_is_completely_down_leave_a_strict_cluster_too(start):
-    cluster = start("node-lifecycle", strict=True)
+def test_the_pods_of_a_zone_that_is_completely_down_are_evicted(start):
+    cluster = start("node-lifecycle")
     for name, zone in zip("abcd", "xxxy", strict=True):
         cluster.put(
             Node, name, status=ready(), metadata={"name": name, "labels": {well_known.ZONE: zone}}

@@ -42,11 +42,11 @@ def test_only_large_clusters_need_numpy() -> None:
     assert done.stdout.split("\n")[:3] == ["1 False", "99 False", "100 True"], done.stderr
 
 
-def decide_preferring(operator, value, *, node_count, strict):
+def decide_preferring(operator, value, *, node_count):
     cluster = Cluster()
     for number in range(node_count):
         cluster.set_node(node(f"node-{number}"))
-    config = Config(strict=strict)
+    config = Config()
     (profile,) = profiles_of(config, read(None, config.release), cluster)
     expression = {"key": "size", "operator": operator, "values": [value]}
     terms = [{"weight": 1, "preference": {"matchExpressions": [expression]}}]
@@ -63,12 +63,9 @@ def decide_preferring(operator, value, *, node_count, strict):
         ("Gt", "1.5", "values[0]: Invalid value: \"1.5\": for 'Gt', 'Lt' operators"),
     ],
 )
-def test_an_invalid_preference_fails_only_a_strict_choice_among_nodes(
-    operator, value, error, node_count
-):
+def test_an_invalid_preference_fails_only_a_choice_among_nodes(operator, value, error, node_count):
     message = f'running PreScore plugin "NodeAffinity": [0].matchExpressions[0].{error}'
     with pytest.raises(PluginError, match=re.escape(message)):
-        decide_preferring(operator, value, node_count=node_count, strict=True)
-    assert decide_preferring(operator, value, node_count=1, strict=True).node == "node-0"
-    assert decide_preferring(operator, value, node_count=node_count, strict=False).node
-    assert decide_preferring(operator, "4", node_count=node_count, strict=True).node
+        decide_preferring(operator, value, node_count=node_count)
+    assert decide_preferring(operator, value, node_count=1).node == "node-0"
+    assert decide_preferring(operator, "4", node_count=node_count).node

@@ -1,15 +1,12 @@
-"""A strict API server, like kube-apiserver, ignores the query of a DELETE that has a body."""
-
-import pytest
+"""The API server, like kube-apiserver, ignores the query of a DELETE that has a body."""
 
 from tests.support.apiserver_process import ApiServerProcess
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-@pytest.mark.parametrize("strict", [False, True])
-def test_a_body_hides_the_dry_run_in_the_query(tmp_path, strict):
-    server = ApiServerProcess(tmp_path, "pybernetes", flags=("--strict",) if strict else ())
+def test_a_body_hides_the_dry_run_in_the_query(tmp_path):
+    server = ApiServerProcess(tmp_path, "pybernetes")
     with server.running():
         for path in (f"{CONFIG_MAPS}/a", CONFIG_MAPS):
             server.request("POST", CONFIG_MAPS, {"metadata": {"name": "a"}})
@@ -17,4 +14,4 @@ def test_a_body_hides_the_dry_run_in_the_query(tmp_path, strict):
             assert server.request("GET", f"{CONFIG_MAPS}/a")[0] == 200
             body = {"kind": "DeleteOptions", "apiVersion": "v1"}
             assert server.request("DELETE", f"{path}?dryRun=All", body)[0] == 200
-            assert server.request("GET", f"{CONFIG_MAPS}/a")[0] == (404 if strict else 200)
+            assert server.request("GET", f"{CONFIG_MAPS}/a")[0] == 404

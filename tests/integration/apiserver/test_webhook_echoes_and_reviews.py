@@ -1,4 +1,4 @@
-"""A strict API server treats admission webhooks as kube-apiserver does."""
+"""The request that a webhook sends back is type-checked, and reviews pass through webhooks."""
 
 import base64
 
@@ -33,9 +33,8 @@ def allow_with_echo(_path, review):
     return review | {"response": {"uid": request["uid"], "allowed": True}}
 
 
-@pytest.mark.parametrize(("strict", "status"), [("false", 201), ("true", 500)])
-def test_a_malformed_echo_fails_only_on_a_strict_server(tmp_path, strict, status):
-    server = ApiServerProcess(tmp_path, "pybernetes", flags=(f"--strict={strict}",))
+def test_a_malformed_echo_fails_the_request(tmp_path):
+    server = ApiServerProcess(tmp_path, "pybernetes")
     (tmp_path / "webhook").mkdir()
 
     def create(name):
@@ -44,18 +43,11 @@ def test_a_malformed_echo_fails_only_on_a_strict_server(tmp_path, strict, status
     with server.running(), WebhookServer(tmp_path / "webhook", allow_with_echo) as webhook:
         register(server, webhook, "secrets")
         until(lambda: create("sound") == 201 and webhook.requests)
-        assert create("malformed") == status
+        assert create("malformed") == 500
 
 
-@pytest.mark.parametrize(
-    ("flags", "status"),
-    [
-        (("--strict=true",), 500),
-        (("--strict=false",), 201),
-        (("--strict=true", "--emulated-version=1.37"), 201),
-    ],
-)
-def test_a_broken_webhook_blocks_reviews_on_a_strict_server_before_1_37(tmp_path, flags, status):
+@pytest.mark.parametrize(("flags", "status"), [((), 500), (("--emulated-version=1.37",), 201)])
+def test_a_broken_webhook_blocks_reviews_before_1_37(tmp_path, flags, status):
     server = ApiServerProcess(tmp_path, "pybernetes", flags=flags)
     (tmp_path / "webhook").mkdir()
     attributes = {"resourceAttributes": {"verb": "get", "namespace": "default"}}
