@@ -22,7 +22,7 @@ NODES ?= 2
 RUNTIME ?= auto
 # Empty: the default of `pybernetes up` for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
-DEFAULT_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import platforms; print(platforms.DEFAULT_TRANSPORT)')
+DEFAULT_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import settings; print(settings.DEFAULTS.transport)')
 # For a command that starts services by hand, which would otherwise use h2.
 WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(DEFAULT_TRANSPORT))
 # Empty: host for a new cluster (isolated in `make demo`, if the host allows it), otherwise what the cluster had.

@@ -181,8 +181,9 @@ def _spec_to_register(
             machine=machine_name,
             store_member=machine_name,
             api_address=address,
-            ports=saved.ports if saved else {},
         )
+        if saved is not None:
+            base = replace(base, ports=saved.ports, data_version=saved.data_version)
     # If the cluster has an external etcd, its reply to the registration sets `stores` to 0.
     spec = replace(base, **overrides, worker=is_worker, stores=0 if is_worker else 1)
     validate(spec)

@@ -18,6 +18,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local
+from pybernetes.operations.start import new_defaults
 from pybernetes.operations.start.up import bring_up
 from pybernetes.operations.stop.purge import clear_deleted_cluster
 from pybernetes.operations.store import external_etcd
@@ -204,7 +205,7 @@ def _print_warnings(spec: ClusterSpec, old_spec: ClusterSpec | None, directory: 
         from pybernetes.operations.start.host_programs import warn_about_missing_images
 
         warn_about_missing_images(spec, old_spec.images)
-    for note in startup.notes(spec):
+    for note in (*new_defaults.take_notes(spec), *startup.notes(spec)):
         print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations.nodes import node_sizes

@@ -17,6 +17,7 @@ What a cluster is:
 
 Where it is kept:
     data_dirs, current, moves         find a cluster's data directory
+    migrations                        bring the data of an earlier release up to date
     directory_lock                    lets commands take turns to start, stop or delete it
     leftover_files                    recognizes a data directory that has lost its cluster.json
     run_dir, launch                   the lock, pid files and launch record of a running cluster

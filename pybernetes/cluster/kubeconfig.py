@@ -6,7 +6,6 @@ by the functions that need it.
 
 import base64
 from collections.abc import Mapping
-from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
@@ -18,9 +17,6 @@ from pybernetes.machinery.resource import Json
 
 from .pki import phases, rotation_state
 from .spec import ClusterSpec
-
-LEGACY_ADMIN_USER = "kubernetes-admin"
-"""The user entry in kubeconfigs that earlier releases wrote."""
 
 
 def render(spec: ClusterSpec) -> str:
@@ -45,10 +41,10 @@ def renew(spec: ClusterSpec) -> None:
     from pybernetes.client.kubeconfig import KubeconfigError, replace_certificate
 
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
-    for user in (spec.context, LEGACY_ADMIN_USER):
-        with suppress(KubeconfigError):
-            return replace_certificate(spec.kubeconfig, user, cert, key, _trusted_cas(spec))
-    return write(spec)  # the file was deleted or damaged, or has neither user
+    try:
+        replace_certificate(spec.kubeconfig, spec.context, cert, key, _trusted_cas(spec))
+    except KubeconfigError:  # the file was deleted or damaged, or lacks the user
+        write(spec)
 
 
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:

@@ -19,6 +19,7 @@ PURGED = "purged-by-pybernetes"
 ENTRIES = (
     ".hidden-from-pods",
     "added-nodes",
+    "announce-new-defaults",
     "api-servers",
     "backup-credentials.json",
     "backup-id",

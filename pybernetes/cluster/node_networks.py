@@ -12,6 +12,8 @@ def are_possible(spec: ClusterSpec) -> bool:
 
     Other machines find a node through its address on its machine, so they must not be able to join.
     """
+    if spec.keeps_shared_network and not spec.strict:
+        return False
     has_bridge = spec.privileged or spec.has_rootless_network
     is_alone = spec.api_address == LOOPBACK and not spec.machine
     return spec.strict and has_bridge and is_alone and spec.runtime in ("auto", "process")

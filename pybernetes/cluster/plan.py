@@ -267,8 +267,7 @@ def store_endpoints(spec: ClusterSpec) -> str:
 def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
     """Return where this machine's store members serve /metrics over plain HTTP, by process.
 
-    There are none if the user has set PYBERNETES_STORE_METRICS_LISTEN, or until the next `up` of a
-    cluster that an older version started.
+    There are none if the user has set PYBERNETES_STORE_METRICS_LISTEN.
     """
     by_process = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _one_to(spec.stores)}
     return {

@@ -8,12 +8,6 @@ from pybernetes.linux import IS_LINUX
 from .settings import HOST
 from .spec import ClusterError, ClusterSpec
 
-DEFAULT_TRANSPORT = "grpcio" if IS_LINUX else "h2"
-"""The transport of a new cluster for which the user has selected none.
-
-A transport is an implementation of gRPC: the library "grpcio", or our own "h2".
-"""
-
 
 def require_linux(what: str, alternative: str = "") -> None:
     """Raise ClusterError, saying that `what` needs Linux, unless this system is Linux.

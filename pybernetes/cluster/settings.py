@@ -9,6 +9,7 @@ from dataclasses import fields
 from typing import Any
 
 from pybernetes.component.rpc.transports import Pair
+from pybernetes.linux import IS_LINUX
 from pybernetes.machinery import releases
 from pybernetes.primitives.dataclass import dataclass
 
@@ -289,17 +290,13 @@ class ClusterSettings:
         needs_control_plane=True,
     ).field()
     transport: str = Setting(
-        "h2",
+        "grpcio" if IS_LINUX else "h2",
         "the services' gRPC implementation: grpcio, or the built-in h2 (default grpcio; h2 on"
         " macOS)",
         metavar="NAME",
         group=Group.CONTROL_PLANE,
         choices=tuple(Pair),
     ).field()
-    """The field's default is for a cluster.json that lacks the key.
-
-    A new cluster gets `platforms.DEFAULT_TRANSPORT`, which the help describes.
-    """
 
     stores: int = Setting(
         1,

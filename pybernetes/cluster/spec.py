@@ -18,13 +18,14 @@ from pybernetes.linux.presence import exists, is_dir, is_file
 from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
+from . import migrations
 from .errors import ClusterError as ClusterError
 from .settings import ISOLATED, LOOPBACK, ClusterSettings
 
 FORMAT = 1
-"""Version of cluster.json."""
+"""The `format` in cluster.json, which names a kind of cluster. `data_version` tells its age."""
 FORMAT_WITHOUT_OWN_STORE = 2
-"""The version of cluster.json for a cluster with several machines or an external etcd.
+"""The `format` of a cluster with several machines or an external etcd.
 
 Earlier releases must refuse it, because they would start a store of their own.
 """
@@ -54,6 +55,8 @@ class ClusterSpec(ClusterSettings):
     """The settings, addresses and ports of one cluster."""
 
     data_dir: Path
+    data_version: int = migrations.VERSION
+    """The last of the `migrations` that the data directory has taken."""
     added_nodes: tuple[int, ...] = ()
     """The numbers of the nodes that the autoscaler has added, read from `added_nodes_dir`."""
     scales_simulated: bool = False
@@ -69,6 +72,8 @@ class ClusterSpec(ClusterSettings):
     """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
     has_node_networks: bool = False
     """Whether each node has a network namespace (`linux/node_networks.py`); fixed until `down`."""
+    keeps_shared_network: bool = False
+    """Whether the nodes share one network until `up --strict`, as they did up to 0.6.0."""
     service_cidr_ipv6: str = ""
     """The second range of --service-cidr. The API allocates from it, but nothing routes it."""
     cluster_domain: str = "cluster.local"
@@ -346,7 +351,7 @@ class ClusterSpec(ClusterSettings):
 def load(data_dir: Path) -> ClusterSpec | None:
     """Return the cluster of a data directory, or None if there is none yet.
 
-    Raises ClusterError if the directory has other content or an unsupported format, or cannot be
+    Raises ClusterError if the directory has other content, is of a newer release, or cannot be
     used where it was moved or copied to.
     """
     path = data_dir / "cluster.json"
@@ -374,14 +379,15 @@ def load(data_dir: Path) -> ClusterSpec | None:
 
 def _parse(text: str, data_dir: Path) -> ClusterSpec:
     """Return the spec in the text of cluster.json. Raises ValueError, TypeError, ClusterError."""
-    content = json.loads(text)
+    content = migrations.upgraded(json.loads(text))
     recorded_dir = Path(content.get("data_dir", data_dir))
     if recorded_dir != data_dir:
         from .moves import locate  # rarely needed
 
         data_dir = locate(data_dir, recorded_dir)
         # Settings may name files in the data directory, which have moved with it.
-        content = json.loads(text.replace(_json_prefix(recorded_dir), _json_prefix(data_dir)))
+        moved_text = text.replace(_json_prefix(recorded_dir), _json_prefix(data_dir))
+        content = migrations.upgraded(json.loads(moved_text))
     field_types: Any = {spec_field.name: spec_field.type for spec_field in fields(ClusterSpec)}
     values = {key: value for key, value in content.items() if key in field_types}
     values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))

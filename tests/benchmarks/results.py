@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster.platforms import DEFAULT_TRANSPORT
+from pybernetes.cluster.settings import DEFAULTS
 from pybernetes.component.rpc.transports import chosen_pair, requested_pair
 from tests.support import interpreter
 from tests.support.paths import ROOT
@@ -122,7 +122,7 @@ def record_cluster(
     title: str, unit: str, ours: Sequence[float], theirs: Sequence[float] = (), *, peer: str = ""
 ) -> None:
     """Like `record`, for a cluster of `pybernetes up` without --transport."""
-    transport = requested_pair() or DEFAULT_TRANSPORT
+    transport = requested_pair() or DEFAULTS.transport
     record(title, unit, ours, theirs, peer=peer, transport=transport)
 
 

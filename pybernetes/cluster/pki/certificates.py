@@ -22,7 +22,6 @@ from pybernetes.linux.files import replace_file
 from pybernetes.linux.presence import exists
 
 from .. import forks
-from ..settings import LOOPBACK
 from ..spec import ClusterError, ClusterSpec
 from .layout import CA_NAMES, ROTATION, SIGNING_KEY
 from .subjects import certificates
@@ -237,17 +236,12 @@ def _spec_digest(spec: ClusterSpec) -> str:
         certificates(spec),
         CA_NAMES,
         spec.name,
-        _api_address_for_digest(spec),
+        spec.api_address,
+        spec.api_port,
         str(spec.data_dir),
     )
     text = repr(inputs) + spec.certificate_lifetime + spec.context
     return hashlib.sha256(text.encode()).hexdigest()
-
-
-def _api_address_for_digest(spec: ClusterSpec) -> int | str:
-    """On loopback, return only the port, so that earlier releases' digests still match."""
-    is_loopback = spec.api_address == LOOPBACK
-    return spec.api_port if is_loopback else f"{spec.api_address}:{spec.api_port}"
 
 
 def _file_stats(spec: ClusterSpec) -> list[list[int | str]]:

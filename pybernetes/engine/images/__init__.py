@@ -14,6 +14,7 @@ These modules keep images:
 - `built` records locally built images, so that they can be loaded into any cluster.
 - `layer_store` holds the layers, which clusters share. `location` chooses its directory,
   `layer_kinds` tells apart the ways of unpacking, and `seals` detects damaged layers.
+- `migrations` brings the layer store of an earlier release up to date.
 - `file_trees` reads the files of stored layers, without mounting them.
 
 These modules turn a tar archive (see `tar_format`) into a layer:

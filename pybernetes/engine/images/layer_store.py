@@ -13,6 +13,7 @@ LAYER is any layer's name, which is the name of its directory under `layers/`.
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept.
 - `images/`, `names/`: more images whose layers are kept. If the store is private to one cluster,
   they are that cluster's images. In a shared store, the user has built them without a cluster.
+- `version`: the last of the `migrations` that the store has taken.
 - `builds/`: the build cache. Its layers expire like the layers that no cluster refers to.
 
 A layer's life: `begin` gives it a staging directory, `finish` seals it and moves it into place,
@@ -49,7 +50,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
 from ..host import container_files, directory_locks, usage
-from . import seals
+from . import migrations, seals
 from .layer_kinds import KINDS, is_machine_root
 from .seals import Seal
 
@@ -100,7 +101,7 @@ class LayerStore:
         """The layers that were measured since the last `flush`, which needs their sizes again."""
 
     def open(self) -> None:
-        """Create the directories, and after a reboot discard the layers that were not flushed."""
+        """Create or migrate the store, and after a reboot discard the unflushed layers."""
         self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self.is_shared and self.path.stat().st_uid != os.geteuid():
             raise OSError(errno.EPERM, "the image store belongs to another user", str(self.path))
@@ -110,16 +111,13 @@ class LayerStore:
         this_boot = boot_id().encode()
         boot_file = self.path / "boot"
         with self.exclusive():
+            migrations.run(self.path)
             if not boot_file.exists() or boot_file.read_bytes().strip() != this_boot:
                 self._discard_unflushed()
                 boot_file.write_bytes(this_boot)
 
     def _discard_unflushed(self) -> None:
         flushed = set(os.listdir(self.path / "flushed"))
-        for record in records(self.path / "images"):
-            was_flushed_by_older_release = "boot" in record and record["boot"] is None
-            if was_flushed_by_older_release:
-                flushed.update(record["layers"])
         self._discard_unlocked(self.names() - flushed)
         if self.is_shared:
             # The remaining unflushed layers are locked, so there was no reboot. Instead, the user
@@ -288,8 +286,8 @@ class LayerStore:
                     self._flush_marker(name).write_text(str(sizes[name]))
         sync_file_system(self.path)
 
-    def migrate(self) -> None:
-        """Seal the layers of older releases; this may be slow."""
+    def seal_old_layers(self) -> None:
+        """Seal the layers of 0.3.0 and earlier before their next use; this may be slow."""
         for name in self.names():
             if _predates_seals(name) and self.entries(name) is None:
                 with directory_locks.locked(self.layer(name), directory_locks.SHARED) as lock:
@@ -340,9 +338,6 @@ class LayerStore:
         errors = []
         for name in names_in(self.path / "making"):
             path = self.path / "making" / name
-            if path.is_file():  # earlier releases staged records here
-                path.unlink(missing_ok=True)
-                continue
             lock = directory_locks.lock(path, directory_locks.EXCLUSIVE)
             if lock is None:
                 continue

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from pybernetes.cluster import launch
+from pybernetes.cluster import launch, migrations
 from pybernetes.cluster.pki.layout import CA_NAMES, SIGNING_KEY
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import BadRequest
@@ -81,11 +81,12 @@ def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machine
 
     try:
         decoded = msgspec.json.decode(content, type=_ControlPlaneFile)
-        spec = ClusterSpec(data_dir, **(convert(decoded.spec) | convert(decoded.settings)))
+        values = migrations.upgraded(decoded.spec | decoded.settings)
+        spec = ClusterSpec(data_dir, **convert(values))
         # Validate the address and ports that each machine reported, except for removed machines.
         for machine in core.present(decoded.machines).values():
             core.check_report(machine.report, is_control_plane=machine.is_control_plane)
-    except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:
+    except (msgspec.DecodeError, TypeError, UnicodeError, RecursionError, BadRequest) as error:
         raise ClusterError(f"the archive's settings are invalid: {error}") from None
     shared = Shared(decoded.settings, decoded.environment, decoded.files)
     control_plane_files.check(shared)

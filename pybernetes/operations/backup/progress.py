@@ -16,8 +16,6 @@ FILE = "restore.partial"
 
 A data directory that contains only `*.partial` files still counts as empty.
 """
-RENAMED_FIELDS: dict[str, str] = {"is_copy": "is_drill"}
-"""Maps the field names that release 0.3.0 wrote to the current ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +38,7 @@ def read(data_dir: Path) -> Progress | None:
     """Return the record, if there is one."""
     try:
         record = json.loads((data_dir / FILE).read_bytes())
-        return Progress(**{RENAMED_FIELDS.get(name, name): record[name] for name in record})
+        return Progress(**record)
     except FileNotFoundError, NotADirectoryError:
         return None
     except ValueError, TypeError:  # damaged, so assume the worst

@@ -68,6 +68,8 @@ def restored_spec(
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if existing is not None:
         spec = replace(spec, **{name: getattr(existing, name) for name in MACHINE_FIELDS})
+        # The nodes' files stay in place, so they may be older than the backup.
+        spec = replace(spec, data_version=min(original.data_version, existing.data_version))
         # The cluster became multi-machine after the backup was made, and it stays so.
         if existing.machine and not original.machine:
             spec = replace(

@@ -44,7 +44,7 @@ def _registry_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageSo
         env.update(spec.environment)
     mirror_settings = _split_variable(env, "PYBERNETES_NODEAGENT_REGISTRY_MIRRORS")
     insecure_registries = _split_variable(env, "PYBERNETES_NODEAGENT_INSECURE_REGISTRIES")
-    if spec and spec.kind_nodes and "registries" in spec.kind_nodes[0]:
+    if spec and spec.kind_nodes:
         kind_mirrors, kind_insecure_registries = spec.kind_nodes[0]["registries"]
         mirror_settings += kind_mirrors
         insecure_registries += kind_insecure_registries

@@ -232,7 +232,7 @@ def runtime_of(spec: ClusterSpec) -> str:
     """
     if spec.runtime != "auto":
         return spec.runtime
-    return asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store)).runtime
+    return asyncio.run(auto_choice(spec.image_store)).runtime
 
 
 def _require_docker() -> None:

@@ -104,6 +104,7 @@ def spec_fields(
             "mirrors": index == config.api_server_node(cluster),
             "addons": True,
             "mounts": [mount.flag for mount in node.extra_mounts],
+            "private_host_paths": True,
             "port_mappings": list(_port_mappings(node_names[index], node, warn, log)),
             "kubelet": kubelet_configs[index],
             # These mirrors are alternative image registries, and unrelated to mirror pods.

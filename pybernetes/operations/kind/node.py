@@ -53,17 +53,16 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     (node_settings,) = (node for node in spec.kind_nodes if node["name"] == config.node_name)
-    if node_settings.get("kubelet"):
+    if node_settings["kubelet"]:
         config = _with_configuration(config, node_settings["kubelet"])
-    registry_mirrors, insecure_registries = node_settings.get("registries", ((), ()))
+    registry_mirrors, insecure_registries = node_settings["registries"]
     config = replace(
         config,
         registry_mirrors=(*config.registry_mirrors, *registry_mirrors),
         insecure_registries=(*config.insecure_registries, *insecure_registries),
         register_with_taints=(*config.register_with_taints, *node_settings["taints"]),
-        extra_mounts=(*config.extra_mounts, *node_settings.get("mounts", ())),
-        # A node that an earlier release created has no "mounts" key, and shares the host's paths.
-        private_host_paths="mounts" in node_settings,
+        extra_mounts=(*config.extra_mounts, *node_settings["mounts"]),
+        private_host_paths=node_settings["private_host_paths"],
     )
     return await start(config, tasks, resources, KindNode(spec, node_settings, config.node_ip))
 
@@ -115,9 +114,7 @@ class KindNode:
             for address, port, node_port, protocol in node_settings["port_mappings"]
             if _needs_forwarding(spec, address, port, node_port)
         ]
-        # A cluster that an earlier release created lacks an addon's namespace, so it shows no
-        # mirror pods for addons.
-        components = COMPONENTS + ADDONS if node_settings.get("addons") else COMPONENTS
+        components = COMPONENTS + ADDONS if node_settings["addons"] else COMPONENTS
         has_mirror_pods = node_settings["mirrors"]
         self._mirror_pods = [
             (process.name, pod_of(component, process, node_settings["name"]))

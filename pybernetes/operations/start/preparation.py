@@ -12,6 +12,7 @@ from pybernetes.cluster import (
     data_dirs,
     forks,
     launch,
+    migrations,
     moves,
     networks,
     node_networks,
@@ -49,7 +50,7 @@ def prepare(
     owner: int | None = None,
     reserved: Sequence[socket.socket] = (),
 ) -> tuple[ClusterSpec, list[socket.socket]]:
-    """Stop leftover services, choose addresses and ports, and save them in cluster.json.
+    """Stop leftover services, migrate the data, choose addresses and ports, and save the spec.
 
     `saved` is None for a new cluster. `overrides` has the settings that flags gave. `reserved` has
     the sockets of a caller that has chosen the CIDRs and ports already.
@@ -76,6 +77,8 @@ def prepare(
     if saved is None:
         spec, sockets = _choose_networks(spec, overrides)
     else:
+        migrations.run(spec.data_dir)
+        spec = replace(spec, data_version=migrations.VERSION)
         sockets = [*reserved] or networks.reserve_all(spec)
     if not reserved:
         has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
@@ -110,10 +113,14 @@ def prepare(
 def _choose_node_networks(spec: ClusterSpec) -> ClusterSpec:
     """Decide whether the nodes get their own networks, and save that if it is a change."""
     has_node_networks = node_networks.are_possible(spec) and _host_allows_node_networks(spec)
-    if has_node_networks != spec.has_node_networks:
-        spec = replace(spec, has_node_networks=has_node_networks)
-        save(spec)
-    return spec
+    chosen = replace(
+        spec,
+        has_node_networks=has_node_networks,
+        keeps_shared_network=spec.keeps_shared_network and not spec.strict,
+    )
+    if chosen != spec:
+        save(chosen)
+    return chosen
 
 
 def _host_allows_node_networks(spec: ClusterSpec) -> bool:
@@ -135,7 +142,7 @@ def _runtime_of(spec: ClusterSpec) -> str:
 
         from pybernetes.services.nodeagent.runtime.detect import auto_choice
 
-        asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store))
+        asyncio.run(auto_choice(spec.image_store))
 
     if recorded_runtime(spec.image_store) is None:
         forks.check_in_fork(choose)  # it starts threads

@@ -197,7 +197,9 @@ def _update_running_cluster(
         _kill_outdated_supervisor(saved, supervisor_pid)
         without_changes = replace(request, overrides={}, etcd_content={})
         saved, supervisor_pid = _prepare_and_start(spec=saved, saved=saved, request=without_changes)
-        spec = replace(spec, ports=saved.ports, transport=saved.transport)
+        spec = replace(
+            spec, ports=saved.ports, transport=saved.transport, data_version=saved.data_version
+        )
     # The supervisor may be slow to respond, and `down` must not have to wait for it.
     directory_lock.release(spec.data_dir)
     # The supervisor's count would include the nodes that the autoscaler has added.
@@ -305,8 +307,6 @@ def _desired_spec(
     context = data_dirs.context_of(directory)
     defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=is_privileged)
     requested = replace(defaults, **overrides)
-    if "transport" not in overrides:
-        requested = replace(requested, transport=platforms.DEFAULT_TRANSPORT)
     spec = reconcile(saved, requested, explicit_fields=frozenset(overrides))
     if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)

@@ -22,7 +22,6 @@ MARKER: Final = ".hidden-from-pods"
 A link in the registry is out of date if its target has neither this file nor a CA key.
 """
 MODE: Final = 0o700
-PARENTS_OF_POD_FILES: Final = ("pods", "volumes", "memory", "local-volumes")
 
 
 def protect(config: "Config") -> None:
@@ -31,20 +30,11 @@ def protect(config: "Config") -> None:
     dir_stat = config.data_dir.stat()
     is_shared = dir_stat.st_mode & stat.S_ISVTX  # the sticky bit, as on /tmp
     if dir_stat.st_uid == os.geteuid() and not is_shared:
-        _isolate_pod_files(config.data_dir)
+        # Pods' files must not inherit a default ACL or a group from the user's home.
+        stop_inheritance(config.data_dir)
         config.data_dir.chmod(MODE)
     for directory in own_directories(config):
         register(directory)
-
-
-def _isolate_pod_files(data_dir: Path) -> None:
-    """Prevent pods' files from inheriting a default ACL or a group from the user's home."""
-    stop_inheritance(data_dir)
-    for name in PARENTS_OF_POD_FILES:  # under an earlier release, these may have inherited both
-        directory = data_dir / name
-        is_user_provided = directory.is_symlink() or os.path.ismount(directory)
-        if directory.is_dir() and not is_user_provided and directory.stat().st_uid == os.geteuid():
-            stop_inheritance(directory)
 
 
 def own_directories(config: "Config") -> list[Path]:

@@ -16,7 +16,7 @@ from ..config import Config
 from ..core.node.settings import Settings
 from ..host import log_links
 from ..runtime.choice import recorded_runtime
-from ..runtime.detect import LEGACY_CHOICE_FILE, START_TIMEOUT_S, auto_choice, detect_runtime
+from ..runtime.detect import START_TIMEOUT_S, auto_choice, detect_runtime
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
 from ..volumes import files as volumes
 from .settings import read_settings
@@ -35,7 +35,7 @@ async def create_runtime(
     """Create the configured runtime, resolving `auto`."""
     name = config.runtime
     if name == "auto":
-        choice = await auto_choice(config.data_dir, _image_store(config))
+        choice = await auto_choice(_image_store(config))
         name = choice.runtime
         log.info("runtime chosen", runtime=name, why=choice.reason)
     match name:
@@ -88,8 +88,6 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         await cri.cleanup(config, clock, end_pods)
     cgroups = open_groups(config, read_settings(config.config, strict=config.strict))
     await in_thread(cgroups.remove_all)
-    # Earlier releases recorded the choice of `--runtime auto` in this file.
-    (config.data_dir / LEGACY_CHOICE_FILE).unlink(missing_ok=True)
 
 
 async def _needs_docker_cleanup(config: Config) -> bool:

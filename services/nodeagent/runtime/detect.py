@@ -5,7 +5,6 @@ imports are deferred.
 """
 
 import os
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -17,31 +16,27 @@ from .choice import NO_ENGINE, RuntimeChoice, record_runtime, recorded_runtime
 DETECT_TIMEOUT_S: Final = 1.0
 START_TIMEOUT_S: Final = 15.0
 """The engine timeout at node startup: systemd may start Docker only at the first call."""
-LEGACY_CHOICE_FILE: Final = "auto-runtime"
-"""A file that older releases wrote in the node's data directory: `<boot ID> <runtime>`."""
 ENGINE_PATHS: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
 ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
 """Environment variables that tell Docker's client which engine to use."""
 
 
-async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
+async def auto_choice(image_store: Path) -> RuntimeChoice:
     """Resolve `auto` for a node.
 
     The first choice is recorded in the image store, and then applies to all nodes that share it:
-    another runtime would see neither the loaded images nor the node's containers. A node that an
-    older release has set up keeps its own choice.
+    another runtime would see neither the loaded images nor the node's containers.
     """
-    legacy = _legacy_choice(data_dir)
     if (choice := recorded_runtime(image_store)) is None:
         timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
-        choice = legacy or await detect_runtime(timeout_s)
+        choice = await detect_runtime(timeout_s)
         try:
             choice = await in_thread(record_runtime, image_store, choice)
         except OSError as error:  # a node must start on a full disk, to evict pods
             from pybernetes.logs import get_logger  # it takes 90 ms to import
 
             get_logger("runtime").warning("cannot save the chosen runtime", why=str(error))
-    return legacy or choice
+    return choice
 
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
@@ -59,12 +54,3 @@ def may_have_engine() -> bool:
     """
     is_named = any(os.environ.get(name) for name in ENGINE_VARIABLES)
     return is_named or any(os.path.exists(os.path.expanduser(path)) for path in ENGINE_PATHS)
-
-
-def _legacy_choice(data_dir: Path) -> RuntimeChoice | None:
-    """Return an older release's choice, except rootless Docker, which never worked."""
-    with suppress(FileNotFoundError):
-        runtime = (data_dir / LEGACY_CHOICE_FILE).read_text().partition(" ")[2]
-        if runtime == "process" or (runtime == "docker" and is_root()):
-            return RuntimeChoice(runtime, "the cluster used it before the upgrade")
-    return None

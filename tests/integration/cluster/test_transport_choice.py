@@ -47,7 +47,7 @@ def test_only_a_new_cluster_gets_the_default_transport(cluster: LocalCluster) ->
 
     file = cluster.data_dir / "cluster.json"
     content = json.loads(file.read_text())
-    del content["transport"]
+    del content["transport"], content["data_version"]
     file.write_text(json.dumps(content))
     cluster.up()
     assert_runs_on(cluster, "h2")

@@ -292,7 +292,6 @@ class LocalImages:
     def _flush_and_tidy(self) -> None:
         self.store.flush()
         self.store.tidy()
-        self.store.layers.migrate()
 
     def _run_in_background(self, chore: Callable[[], None]) -> None:
         """Run a slow job in a daemon thread, unless the same job is already waiting to run.

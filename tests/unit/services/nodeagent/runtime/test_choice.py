@@ -14,7 +14,6 @@ from pybernetes.services.nodeagent.runtime.choice import (
     recorded_runtime,
 )
 from pybernetes.services.nodeagent.runtime.detect import (
-    LEGACY_CHOICE_FILE,
     auto_choice,
     detect_runtime,
 )
@@ -88,7 +87,7 @@ async def test_streams_from_docker_are_unlimited_in_time_and_number(monkeypatch,
 
 async def test_all_nodes_keep_the_docker_runtime_while_the_engine_is_down(tmp_path):
     record_runtime(tmp_path / "images", DOCKER)
-    assert await auto_choice(tmp_path / "new-node", tmp_path / "images") == DOCKER
+    assert await auto_choice(tmp_path / "images") == DOCKER
 
 
 async def test_concurrently_starting_nodes_choose_the_same_runtime(tmp_path):
@@ -99,20 +98,12 @@ async def test_concurrently_starting_nodes_choose_the_same_runtime(tmp_path):
     assert set(recorded) == {recorded_runtime(tmp_path)}
 
 
-@pytest.mark.needs("root")
-async def test_runtime_chosen_by_an_older_release_is_adopted_cluster_wide(tmp_path):
-    (tmp_path / LEGACY_CHOICE_FILE).write_text("earlier-boot docker")
-    assert (await auto_choice(tmp_path, tmp_path / "images")).runtime == "docker"
-    assert (await auto_choice(tmp_path / "new-node", tmp_path / "images")).runtime == "docker"
-
-
-async def test_files_emptied_by_a_power_failure_are_ignored(tmp_path):
-    (tmp_path / LEGACY_CHOICE_FILE).touch()
+async def test_a_record_emptied_by_a_power_failure_is_ignored(tmp_path):
     (tmp_path / RECORD).touch()
-    assert await auto_choice(tmp_path, tmp_path) == recorded_runtime(tmp_path)
+    assert await auto_choice(tmp_path) == recorded_runtime(tmp_path)
 
 
 async def test_node_starts_even_if_the_runtime_choice_cannot_be_saved(tmp_path):
     (tmp_path / f"{RECORD}.partial").symlink_to("/dev/full")
-    assert (await auto_choice(tmp_path, tmp_path)).runtime == "process"
+    assert (await auto_choice(tmp_path)).runtime == "process"
     assert recorded_runtime(tmp_path) is None
