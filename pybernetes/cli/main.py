@@ -34,7 +34,7 @@ Each command except `kind` is a module of this package with an `add_command` fun
 """
 COMMANDS = tuple(name for names in GROUPS.values() for name in names)
 EXAMPLES = (
-    "pybernetes up --strict     # start a cluster",
+    "pybernetes up              # start a cluster",
     'eval "$(pybernetes env)"   # point kubectl at it',
     "pybernetes up --help       # show a command's flags",
 )

@@ -35,7 +35,7 @@ def add_command(commands: Commands) -> None:
     )
     parser.usage = "%(prog)s [FLAGS]"
     parser.examples = (
-        "pybernetes up --strict",
+        "pybernetes up",
         "pybernetes up --name test --nodes 3 --kubernetes-version 1.34",
     )
     _add_common_flags(parser.add_argument)
@@ -58,8 +58,8 @@ def _add_settings(add: Add, group: Group | None) -> None:
 
 def _add_common_flags(add: Add) -> None:
     help = (
-        "run pods as Kubernetes does, each on its image and in its own network with cluster DNS;"
-        " short for --images always --rootless-network isolated"
+        "run each pod on its image and in its own network (default); short for --images always"
+        " --rootless-network isolated, which --strict also sets unless you give them"
     )
     add("--full", action="store_true", help=help)
     _add_settings(add, group=None)
@@ -137,13 +137,18 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
 
 
 def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the values that the flags set, with --full spelled out. Raises ClusterError."""
+    """Return the values that the flags set, with their shorthands spelled out.
+
+    Raises ClusterError.
+    """
     values = given_values(arguments, SETTINGS)
     if arguments.full:
         for name, implied in FULL.items():
             value = values.setdefault(name, implied)
             if value != implied:
                 raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
+    if values.get("strict"):
+        values = {**FULL, **values}
     return with_split_ranges(values)
 
 

@@ -2,7 +2,7 @@
 
 The services use the same flags, sockets and TLS as in separate processes. The differences: a crash
 of one service stops the cluster, there is nothing to `kill -9`, and pods always share the host's
-network, as in a rootless cluster.
+network, as with `--rootless-network host`.
 """
 
 import asyncio
@@ -46,6 +46,7 @@ from .pki.layout import CA_NAMES, SHARED_KEYS, SIGNING_KEY
 from .pki.subjects import certificates
 from .plan import AUTOSCALER, Process, node_process, processes
 from .programs import MODULES
+from .settings import HOST
 from .spec import ClusterError, ClusterSpec, marked_nodes
 
 FAST_FLAGS = {
@@ -137,7 +138,8 @@ class _Crashes:
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
     """Return the spec with free CIDRs and ports, which stay reserved until `resources` closes."""
-    rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
+    on_host = replace(template, privileged=False, rootless_network=HOST, apiserver_workers=1)
+    rootless = platforms.adapted(on_host)
     spec, reserved = networks.choose(
         rootless, explicit_fields=(), excluded=(), last_used=data_dirs.networks_last_used()
     )

@@ -16,7 +16,7 @@ def are_possible(spec: ClusterSpec) -> bool:
         return False
     has_bridge = spec.privileged or spec.has_rootless_network
     is_alone = spec.api_address == LOOPBACK and not spec.machine
-    return spec.strict and has_bridge and is_alone and spec.runtime in ("auto", "process")
+    return has_bridge and is_alone and spec.runtime in ("auto", "process")
 
 
 def flags(spec: ClusterSpec) -> tuple[str, ...]:

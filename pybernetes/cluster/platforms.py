@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from pybernetes.linux import IS_LINUX
 
-from .settings import HOST
 from .spec import ClusterError, ClusterSpec
 
 
@@ -28,7 +27,6 @@ def adapted(spec: ClusterSpec) -> ClusterSpec:
     if spec.runtime != "fake":
         require_linux("running real pods", "use `--runtime fake` for pods that run nothing, or ")
     linux_only_flags = {
-        "--rootless-network isolated": spec.rootless_network != HOST,
         "--ingress": spec.ingress not in ("auto", "off"),
         "--no-masquerade": spec.no_masquerade,
         "--apiserver-workers": spec.apiserver_workers > 1,

@@ -24,7 +24,7 @@ ISOLATED = "isolated"
 ROOTLESS_NETWORKS = (HOST, ISOLATED)
 
 FULL: Mapping[str, Any] = {"rootless_network": ISOLATED, "images": "always"}
-"""The settings that --full is short for. --strict implies them too, unless pods are fake."""
+"""The defaults that --full and --strict give back to a cluster with other settings."""
 
 # The names of settings that are checked or applied together.
 BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
@@ -51,8 +51,9 @@ class ClusterSettings:
         inherited_by=Machines.ALL,
     ).field()
     strict: bool = Setting(
-        False,
-        "expose bugs that a default cluster hides, as Kubernetes would; implies --full",
+        True,
+        "behave as Kubernetes does (default); --no-strict shortens its waits, such as the node"
+        " timeouts, and does not pull an image that you have built or loaded",
         passed_to=(Service.APISERVER, Service.NODE_AGENT, Service.PROXY),
         inherited_by=Machines.ALL,
         is_in_bootstrap_kubeconfig=True,
@@ -67,9 +68,9 @@ class ClusterSettings:
         works_in_docker=False,
     ).field()
     images: str = Setting(
-        "auto",
-        "whether the process runtime uses images: always, never (run the host's programs), or"
-        " auto (if the image is loaded or the host lacks the command; default)",
+        "always",
+        "whether the process runtime uses images: always (default), never (run the host's"
+        " programs), or auto (if the image is loaded or the host lacks the command)",
         metavar="MODE",
         group=Group.PODS,
         choices=IMAGES,
@@ -174,9 +175,9 @@ class ClusterSettings:
         inherited_by=Machines.ALL,
     ).field()
     rootless_network: str = Setting(
-        HOST,
-        "network of pods without root: host (shared with this machine; default) or isolated (one"
-        " for each pod, with cluster DNS, as root clusters always have)",
+        ISOLATED,
+        "network of pods without root: isolated (one for each pod, with cluster DNS, as with root;"
+        " default) or host (shared with this machine, so other machines can reach the pods)",
         metavar="MODE",
         group=Group.NETWORK,
         choices=ROOTLESS_NETWORKS,

@@ -147,12 +147,8 @@ class ClusterSpec(ClusterSettings):
     @property
     def has_rootless_network(self) -> bool:
         """Whether a rootless cluster requests its own user and network namespaces."""
-        return not self.privileged and self.rootless_network == ISOLATED
-
-    @property
-    def implies_full(self) -> bool:
-        """Whether --strict requires the settings of --full, which mean nothing for fake pods."""
-        return self.strict and self.runtime != "fake"
+        has_real_pods = self.runtime != "fake"
+        return has_real_pods and not self.privileged and self.rootless_network == ISOLATED
 
     @property
     def has_private_cluster_ips(self) -> bool:

@@ -1,13 +1,13 @@
 """Applies the flags of `pybernetes up` to a cluster's spec, or refuses a change. Pure."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
 from pybernetes.machinery import releases
 
 from .setting_types import Changes
-from .settings import FULL, SETTINGS, flag_of
+from .settings import SETTINGS, flag_of
 from .spec import ClusterError, ClusterSpec
 
 
@@ -29,22 +29,10 @@ def reconcile(
     if "kubernetes_version" in explicit_fields:
         desired = replace(desired, kubernetes_version=_next_version(saved, desired))
     if saved is None:
-        return with_implied(desired, explicit_fields)
+        return desired
     _refuse_impossible_changes(saved, desired, explicit_fields)
     names = explicit_fields & {*SETTINGS, "machine"}
-    changed = replace(saved, **{name: getattr(desired, name) for name in names})
-    return with_implied(changed, explicit_fields)
-
-
-def with_implied(spec: ClusterSpec, explicit_fields: Collection[str]) -> ClusterSpec:
-    """Return a strict spec with the settings of --full, and any other spec unchanged.
-
-    The `explicit_fields` keep their values, so that `validate` can refuse a contradiction.
-    """
-    if not spec.implies_full:
-        return spec
-    implied = {name: value for name, value in FULL.items() if name not in explicit_fields}
-    return replace(spec, **implied)
+    return replace(saved, **{name: getattr(desired, name) for name in names})
 
 
 def _refuse_impossible_changes(

@@ -12,7 +12,7 @@ from pybernetes.contracts import ingress_ports
 from pybernetes.machinery import names, releases
 from pybernetes.services.apiserver.settings.worker_count import WORKERS_MAX
 
-from .settings import ISOLATED, SETTINGS, flag_of
+from .settings import SETTINGS, flag_of
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 STORES_ALLOWED = (1, 3, 5)
@@ -51,9 +51,11 @@ def validate(spec: ClusterSpec) -> None:
     _validate_tls_sans(spec)
     _validate_cloud_provider(spec)
     _validate_machine(spec)
-    _validate_strict(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
-        raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
+        raise ClusterError(
+            f"--runtime {spec.runtime} without root cannot give pods their own networks; use"
+            " --runtime process, or run as root"
+        )
 
 
 @contextmanager
@@ -244,24 +246,6 @@ def _validate_machine(spec: ClusterSpec) -> None:
     ):
         if is_wrong:
             raise ClusterError(f"a multi-machine cluster {text}")
-
-
-def _validate_strict(spec: ClusterSpec) -> None:
-    if not spec.implies_full:
-        return
-    is_rootless = not spec.privileged
-    if spec.images != "always":
-        conflict = f"--images {spec.images}"
-    elif is_rootless and spec.rootless_network != ISOLATED:
-        conflict = f"--rootless-network {spec.rootless_network}"
-    elif is_rootless and spec.runtime not in ("auto", "process"):
-        conflict = f"--runtime {spec.runtime} without root"
-    else:
-        return
-    raise ClusterError(
-        f"{conflict} is not possible in a strict cluster, whose pods have their own images and"
-        " networks; drop that setting, or use a cluster that is not strict"
-    )
 
 
 def _is_ip(text: str) -> bool:

@@ -13,6 +13,10 @@ Duration = float | str | timedelta
 
 OFFSET_MAX = timedelta(days=36_500)
 """How far a clock can be ahead: about 100 years. Go's durations overflow at 292 years."""
+IN_TEST_PROCESS = (
+    "a dedicated cluster in the test's process, whose pods are fake or run the host's programs:"
+    ' pass runtime="fake" or images="never" to pytest.mark.pybernetes, or to pyb_factory'
+)
 
 
 class _Cluster(Protocol):
@@ -50,11 +54,7 @@ class Clock:
     def __init__(self, cluster: _Cluster, clock: object) -> None:
         __tracebackhide__ = True
         if not isinstance(clock, MovableClock):
-            raise ValueError(
-                "clock: needs a dedicated cluster in the test's process, not the shared one or one"
-                ' of separate processes: use @pytest.mark.pybernetes(isolation="cluster") or'
-                " pyb_factory()"
-            )
+            raise ValueError(f"clock: needs {IN_TEST_PROCESS}")
         self.cluster = cluster
         self._clock = clock
 

@@ -8,7 +8,6 @@ import asyncio
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from functools import cached_property, partial
 from importlib import import_module
 from itertools import count
@@ -20,8 +19,8 @@ import pytest
 
 from pybernetes.cluster import data_dirs, launch, run_dir, watcher
 from pybernetes.cluster.ports import reserved_port
-from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, HOST, IMAGES, format_flags
-from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load
+from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, IMAGES, format_flags
+from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
 from pybernetes.contracts import node_size
@@ -30,9 +29,9 @@ from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
 from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
 from pybernetes.operations.faults import service_faults
-from pybernetes.primitives.unset import UnsetStr, is_unset
 
 from .background import Background
+from .run_images import RunImages
 from .summary import Summary
 
 if TYPE_CHECKING:
@@ -44,22 +43,19 @@ if TYPE_CHECKING:
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
-DEFAULT_IMAGES: str = UnsetStr("never")
-"""Unlike those of `pybernetes up`, the pods of tests run the host's programs by default."""
-DEFAULT_NETWORK: str = UnsetStr(DEFAULTS.rootless_network)
 UP_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
 SNAPSHOT_NOT_STRICT = (
-    f"{LIMIT_PREFIX}some tests ran on a default cluster, because their snapshot was taken in one."
-    " Fix: take the snapshot in a strict cluster"
+    f"{LIMIT_PREFIX}some tests ran with the short waits of --no-strict, because their snapshot was"
+    " taken so. Fix: take the snapshot in a cluster with the default settings"
 )
 
 
 class Clusters:
     """A cluster factory: the value of the `pyb_factory` fixture.
 
-    Call it for an in-process cluster, or use `in_processes` or `existing`. `close` stops the
-    clusters that are still running. `kubernetes_version` and `strict` are the defaults for new
+    Call it for a new cluster, or use `in_processes` or `existing`. `close` stops the
+    clusters that are still running. `kubernetes_version` is the default for new
     clusters. What the clusters have to report is added to `summary`. With `keeps_namespaces`, a
     killed run leaves the namespaces of its tests in an existing cluster.
     """
@@ -69,17 +65,17 @@ class Clusters:
         directory: Path,
         kubernetes_version: str = "",
         *,
-        strict: bool = False,
         summary: Summary | None = None,
         keeps_namespaces: bool = False,
     ) -> None:
         self._keeps_namespaces = keeps_namespaces
-        self._is_strict_by_default = strict
         self._summary = summary or Summary()
         self._directory = directory
         self._default_version = kubernetes_version
         self._background = Background()
         self._clusters: list[Cluster] = []
+        self._images = RunImages()
+        self._stopped_with_images: list[ClusterSpec] = []
         self._directory_numbers = count(1)
 
     def __call__(
@@ -88,7 +84,7 @@ class Clusters:
         nodes: int = DEFAULTS.nodes,
         controllers: str | Sequence[str] = DEFAULTS.controllers,
         runtime: str = DEFAULT_RUNTIME,
-        images: str = DEFAULT_IMAGES,
+        images: str = DEFAULTS.images,
         scheduler_config: Path | None = None,
         simulated_nodes: int | None = DEFAULTS.simulated_nodes,
         simulated_config: Path | None = None,
@@ -99,22 +95,23 @@ class Clusters:
         scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
-        strict: bool | None = None,
+        strict: bool = DEFAULTS.strict,
     ) -> "Cluster":
-        """Return a new cluster, whose services are tasks of this process.
+        """Return a new cluster.
+
+        If its pods run their images, which is the default, it is like that of `in_processes`.
+        Otherwise its services are tasks of this process, and its pods share the host's network.
 
         `controllers` selects the controllers, in the syntax of kube-controller-manager:
         `"*,-deployment"` is all but one, `()` is none. With `runtime="fake"` every pod runs,
-        whatever its image, and does nothing. Containers run on the host's file system, unless
-        `images` is `"always"` or `"auto"`, as with `pybernetes up`. `scheduler_config` is a
+        whatever its image, and does nothing. With `images="never"` or `"auto"`, containers run
+        the host's programs, as with `pybernetes up`. `scheduler_config` is a
         KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
         `simulated_nodes` and their pods. `node_cpu` and `node_memory` are the capacity of each of
         the other `nodes`, such as `2` and `"4Gi"`. `max_nodes` and the `scale_down` settings are
         those of the node autoscaler. The API is that of `kubernetes_version`, such as `"1.31"`,
         with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
-
-        `strict` is that of `pybernetes up`, and defaults to pytest's `--pyb-strict`. A strict
-        cluster with real pods needs pod networks, so its services run as in `in_processes`.
+        `strict=False` shortens Kubernetes' waits, as `pybernetes up --no-strict` does.
         """
         if runtime == "process":
             _require_linux('runtime="process"')
@@ -122,6 +119,7 @@ class Clusters:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
         _require_choice("runtime", runtime, RUNTIMES)
         _require_choice("images", images, IMAGES)
+        require_bool("strict", strict)
         for name, size, parse_size in (
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
@@ -147,23 +145,17 @@ class Clusters:
             "scale_down_threshold": scale_down_threshold,
             "kubernetes_version": version,
             "feature_gates": gates,
-            "strict": self._is_strict(strict),
+            "strict": strict,
         }
         return self._start(settings)
 
     def _start(self, settings: dict[str, Any]) -> "Cluster":
         """Start a cluster in this process, unless its pods need networks of their own."""
         requested = ClusterSpec(self._directory, **settings)
-        if requested.implies_full and requested.nodes:
+        if requested.nodes and requested.runtime != "fake" and requested.images == "always":
             return self._start_processes(settings)
         validate_autoscaling(requested)
-        requested = replace(requested, images=str(requested.images))  # a spec has plain strings
         return self._add_in_process(self._background.run(self._host.start(requested)))
-
-    def _is_strict(self, strict: bool | None) -> bool:
-        """Return the value of an argument `strict`, or its default. Raises ValueError."""
-        validate_strict(strict)
-        return self._is_strict_by_default if strict is None else strict
 
     def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
         """Return the version and the feature gates as a spec has them. Raises ValueError."""
@@ -183,7 +175,7 @@ class Clusters:
         """
         cluster = self._start_copy(snapshot)
         cluster.run(cluster.event_reader.ignore_existing())
-        if self._is_strict_by_default and cluster.spec and not cluster.spec.strict:
+        if cluster.spec and not cluster.spec.strict:
             self._summary.add_notes([SNAPSHOT_NOT_STRICT])
         return cluster
 
@@ -207,7 +199,7 @@ class Clusters:
         scratch = self._next_directory()
         scratch.mkdir()
         return self._add(
-            spec.kubeconfig, scratch, spec=spec, end=partial(asyncio.to_thread, _stop, spec)
+            spec.kubeconfig, scratch, spec=spec, end=partial(asyncio.to_thread, self._stop, spec)
         )
 
     def stop_idle(self) -> None:
@@ -223,6 +215,8 @@ class Clusters:
         return Host(self._directory)
 
     def _add_in_process(self, running: "Running") -> "Cluster":
+        if running.spec.images != "never" and running.spec.runtime != "fake":
+            save(running.spec)  # for `pybernetes build` and `pybernetes load`
         # Each copy needs a directory of its own, because all have the same namespaces.
         scratch = self._next_directory()
         scratch.mkdir()
@@ -241,10 +235,10 @@ class Clusters:
         stores: int = DEFAULTS.stores,
         nodes: int = DEFAULTS.nodes,
         runtime: str = DEFAULT_RUNTIME,
-        images: str = DEFAULT_IMAGES,
+        images: str = DEFAULTS.images,
         simulated_nodes: int | None = DEFAULTS.simulated_nodes,
         keep: str = "",
-        rootless_network: str = DEFAULT_NETWORK,
+        rootless_network: str = DEFAULTS.rootless_network,
         node_cpu: str | float = DEFAULTS.node_cpu,
         node_memory: str | int = DEFAULTS.node_memory,
         simulated_config: Path | None = None,
@@ -253,17 +247,17 @@ class Clusters:
         scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
-        strict: bool | None = None,
+        strict: bool = DEFAULTS.strict,
     ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
         With `keep`, it is the cluster of that name (`pybernetes list` shows it), with its original
-        settings, and stays up. `rootless_network="isolated"` gives pods their own network without
-        root too. `strict` implies that, and `images="always"`. Raises ClusterError with the output
-        of `pybernetes up`.
+        settings, and stays up. The other arguments are the flags of `pybernetes up`. Raises
+        ClusterError with the output of that command.
         """
-        if runtime != "fake" or rootless_network != HOST:
+        if runtime != "fake":
             _require_linux("a cluster with real pods")
+        require_bool("strict", strict)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
         settings = {
             "kubernetes_version": version,
@@ -280,7 +274,7 @@ class Clusters:
             "scale_down_threshold": scale_down_threshold,
             "simulated_config": simulated_config,
             "simulated_nodes": simulated_nodes,
-            "strict": self._is_strict(strict),
+            "strict": strict,
         }
         return self._start_processes(settings, keep)
 
@@ -290,20 +284,17 @@ class Clusters:
         flags = [f"--name={keep}"] if keep else [f"--data-dir={data_dir}", f"--owner={os.getpid()}"]
         with reserved_port() as port:  # the default port is left to the user's own cluster
             if not (data_dir / "cluster.json").exists():
-                flags += _flags_of_up(data_dir, {**settings, "context": CONTEXT, "api_port": port})
+                flags += _flags_of_up({**settings, "context": CONTEXT, "api_port": port})
             self._run_up(f"--timeout={UP_TIMEOUT_S}", *flags)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
-        if settings["strict"] and not spec.strict:
-            raise ClusterError(
-                f"the kept cluster {keep} is not strict; delete it with"
-                f" `pybernetes down --name={keep} --purge`"
-            )
-        end = None if keep else partial(asyncio.to_thread, _stop, spec)
+        if keep:
+            _require_kept_settings(spec, settings)
+        end = None if keep else partial(asyncio.to_thread, self._stop, spec)
         return self._add(spec.kubeconfig, self._directory, spec=spec, end=end)
 
     def _run_up(self, *flags: str) -> None:
-        """Run `pybernetes up`, and keep what it says of a strict cluster's limits."""
+        """Run `pybernetes up`, and keep what it says of this host's limits."""
         lines = service_faults.run("up", *flags, meanwhile=_import_client).splitlines()
         self._summary.add_notes(line for line in lines if line.startswith(LIMIT_PREFIX))
 
@@ -336,11 +327,24 @@ class Clusters:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
         with ExitStack() as stack:
             stack.callback(self._background.close)
+            stack.callback(self._remove_image_stores)
             # Forget the host, because a module's finalizer may still call `stop_idle` afterwards.
             stack.callback(vars(self).pop, "_host", None)
             stack.callback(self.stop_idle)
             for cluster in self._clusters:
                 stack.callback(cluster.close)
+
+    def _stop(self, spec: ClusterSpec) -> None:
+        """Stop a cluster of separate processes. Its images stay if later clusters need them."""
+        _stop(spec)
+        if self._images.are_in(spec.image_store):
+            self._stopped_with_images.append(spec)
+        else:
+            _remove_files_of_pods(spec)
+
+    def _remove_image_stores(self) -> None:
+        while self._stopped_with_images:
+            _remove_files_of_pods(self._stopped_with_images.pop())
 
     def _next_directory(self) -> Path:
         return self._directory / f"cluster-{next(self._directory_numbers)}"
@@ -353,31 +357,41 @@ class Clusters:
         """
         from .pyb import Cluster  # slow to import
 
-        cluster = Cluster(kubeconfig, directory, self._background, summary=self._summary, **options)
+        cluster = Cluster(
+            kubeconfig,
+            directory,
+            self._background,
+            summary=self._summary,
+            images=self._images,
+            **options,
+        )
         self._clusters = [earlier for earlier in self._clusters if not earlier.is_closed]
         self._clusters.append(cluster)
+        self._images.give_all_to(cluster)
         return cluster
 
 
-def validate_strict(strict: object) -> None:
-    """Check the argument `strict` of a factory or a marker. Raises ValueError."""
-    if not isinstance(strict, bool | None):
-        raise ValueError(f"strict: Invalid value: {strict!r}: must be True or False")
+def require_bool(name: str, value: object) -> None:
+    """Check an argument of a factory or a marker. Raises ValueError."""
+    if not isinstance(value, bool):
+        raise ValueError(f"{name}: Invalid value: {value!r}: must be True or False")
 
 
-def _flags_of_up(data_dir: Path, settings: Mapping[str, Any]) -> list[str]:
-    """Return the flags for the settings that are not None. Raises ValueError."""
-    values = {name: value for name, value in settings.items() if value is not None}
-    requested = ClusterSpec(data_dir, strict=values["strict"], runtime=values["runtime"])
-    if requested.implies_full:
-        for name, implied in FULL.items():
-            value = values.pop(name, implied)  # --strict implies the right one
-            if value != implied and not is_unset(value):
-                raise ValueError(
-                    f'{name}="{value}" is not possible in a strict cluster, whose pods have their'
-                    " own images and networks; pass strict=False"
-                )
-    return format_flags(values)
+def _flags_of_up(settings: Mapping[str, Any]) -> list[str]:
+    """Return the flags for the settings that are not None."""
+    return format_flags({name: value for name, value in settings.items() if value is not None})
+
+
+def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> None:
+    """Raise ClusterError if a kept cluster could give other verdicts than the requested one."""
+    for name in ("strict", *FULL):
+        kept_value = getattr(spec, name)
+        is_unused = name == "rootless_network" and spec.privileged
+        if kept_value != settings[name] and not is_unused:
+            raise ClusterError(
+                f"the kept cluster {spec.name} has {name}={kept_value!r}, not {settings[name]!r};"
+                f" delete it with `pybernetes down --name={spec.name} --purge`"
+            )
 
 
 def _require_choice(name: str, value: str, choices: Sequence[str]) -> None:
@@ -393,7 +407,7 @@ def _import_client() -> None:
 
 
 def _stop(spec: ClusterSpec) -> None:
-    """Stop a cluster of separate processes, and prepare its directory for removal by pytest.
+    """Stop a cluster of separate processes, and check that no mount is left in its directory.
 
     The supervisor normally cleans up when it is stopped. Only if it does not is `pybernetes down`
     run, which is slow to start.
@@ -404,7 +418,11 @@ def _stop(spec: ClusterSpec) -> None:
         service_faults.run("down", f"--data-dir={spec.data_dir}")
     launch.forget(spec)  # deletes the record that the cluster is up
     _protect_mounts(spec.data_dir)
-    if spec.is_rootless_full:  # pytest could not remove the files of subordinate IDs
+
+
+def _remove_files_of_pods(spec: ClusterSpec) -> None:
+    """Remove the images and volumes that pytest could not, because subordinate IDs own them."""
+    if spec.is_rootless_full:
         from pybernetes.engine.host.container_files import remove
 
         for path in (spec.image_store, *spec.data_dir.glob("nodes/*/local-volumes")):

@@ -1,4 +1,4 @@
-"""`pyb.build` and `pyb.load`: they give a test's cluster an image, without a registry.
+"""`pyb.build` and `pyb.load`: they give the run's clusters an image, without a registry.
 
 pyb.py turns both functions into methods, which is why their first parameter is `self`.
 """
@@ -8,22 +8,10 @@ import hashlib
 import os
 import re
 from collections.abc import Mapping
-from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary
-
-from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations.faults import service_faults
+from typing import Any
 
 from .namespace import Namespace
-
-
-class _Build(NamedTuple):
-    arguments: tuple[str, ...]
-    error: str = ""
-
-
-_BUILDS: WeakKeyDictionary[object, dict[str, _Build]] = WeakKeyDictionary()
-"""The last build for each cluster and tag."""
+from .run_images import takes_images
 
 
 async def build(
@@ -35,46 +23,29 @@ async def build(
     target: str = "",
     build_args: Mapping[str, str] | None = None,
 ) -> str:
-    """Build the Dockerfile in a directory for the cluster's nodes, and return the image's name.
+    """Build the Dockerfile in a directory for every cluster of this run; return the image's name.
 
     Later calls with the same arguments build nothing. `tag` is the name that your manifests use,
-    and the other arguments are the flags of `pybernetes build`. The test needs
-    `pytest.mark.pybernetes(full=True)`. Raises ClusterError with the build's output.
+    and the other arguments are the flags of `pybernetes build`. Raises ClusterError with the
+    build's output.
     """
     cluster = self.cluster
     _require_images(cluster, "build")
     context = os.path.abspath(path)  # noqa: ASYNC240
     arguments = (*_flags(file, target, build_args or {}), context)
     tag = tag or _default_tag(context, arguments)
-    builds = _BUILDS.setdefault(cluster, {})
-    if tag not in builds or builds[tag].arguments != arguments:
-        data_dir = cluster.kubeconfig.parent if cluster.container else cluster.spec.data_dir
-        command = ("build", f"--data-dir={data_dir}", f"--tag={tag}", *arguments)
-        try:
-            await asyncio.to_thread(service_faults.run, *command)
-            builds[tag] = _Build(arguments)
-        except ClusterError as error:  # later tests fail at once, without building again
-            builds[tag] = _Build(arguments, str(error))
-    if builds[tag].error:
-        raise ClusterError(builds[tag].error)
+    await asyncio.to_thread(cluster.run_images.build, cluster, tag, arguments)
     return tag
 
 
 async def load(self: Namespace[Any], image: str | os.PathLike[str]) -> None:
-    """Load a Docker or Podman image, or the archive at a path, into the cluster's nodes.
+    """Load a Docker or Podman image, or the archive at a path, into every cluster of this run.
 
-    The test needs `pytest.mark.pybernetes(full=True)`. Raises ClusterError.
+    Raises ClusterError.
     """
     cluster = self.cluster
-    source = os.fspath(image)
     _require_images(cluster, "load")
-    if cluster.container:
-        data_dir = f"--data-dir={cluster.kubeconfig.parent}"
-        await asyncio.to_thread(service_faults.run, "load", data_dir, "--", source)
-    else:
-        from pybernetes.operations.images.loading import load_image  # slow to import
-
-        await asyncio.to_thread(load_image, cluster.spec, source, "")
+    await asyncio.to_thread(cluster.run_images.load, cluster, os.fspath(image))
 
 
 def _flags(file: str | os.PathLike[str], target: str, build_args: Mapping[str, str]) -> list[str]:
@@ -94,10 +65,10 @@ def _default_tag(context: str, arguments: tuple[str, ...]) -> str:
 
 def _require_images(cluster: Any, verb: str) -> None:
     """Raise ValueError unless the cluster's nodes run images that this machine can give them."""
-    if cluster.container:
-        return
-    if cluster.spec is None:
+    if cluster.spec is None and not cluster.container:
         raise ValueError(f"{verb}: needs a cluster on this machine")
-    if cluster.spec.runtime == "fake" or cluster.spec.images == "never":
-        text = "this cluster uses no images; use pytest.mark.pybernetes(full=True)"
-        raise ValueError(f"{verb}: {text}")
+    if not takes_images(cluster):
+        raise ValueError(
+            f"{verb}: this cluster uses no images; remove full=False, images= or runtime= from the"
+            " test's marker, or from the call of pyb_factory"
+        )

@@ -349,7 +349,7 @@ class Namespace[C: _Cluster]:
         self, program: str, arguments: Sequence[str], stdin: str, timeout_s: float
     ) -> str:
         if shutil.which(program) is None:
-            pytest.skip(f"{program} is not on the PATH; the other methods of pyb do not need it")
+            pytest.fail(f"pyb.{program} needs {program}, which is not on the PATH", pytrace=False)
         overrides = ("HELM_KUBE", "HELM_NAMESPACE")  # they would lead to another cluster
         env = {name: value for name, value in os.environ.items() if not name.startswith(overrides)}
         result = await asyncio.to_thread(

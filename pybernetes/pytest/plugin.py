@@ -1,62 +1,45 @@
 """The pytest entry point: options, the marker, the fixtures and failure artifacts.
 
 Every pytest run in an environment with pybernetes imports this module, so it imports no other
-Pybernetes module until a fixture is used. It also uses only the API of pytest 6.2 and pluggy 0.12:
-no stash, no new-style hook wrapper, and no annotation is evaluated.
+Pybernetes module until a fixture is used. It uses no new-style hook wrapper, which
+the oldest supported pytest lacks.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import re
 import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, WeakSet
 
 import pytest
 
 from . import require_unix
 
 if TYPE_CHECKING:
-    from pybernetes.testbed.snapshot import Snapshot
-
     from .clusters import Clusters
     from .marker import ClusterChoice
     from .pyb import Cluster, Pyb
+    from .shared import SharedClusters
     from .summary import Summary
 
 PREFIX_LENGTH_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
-# State that the hooks share. Later versions of pytest have the stash for this.
-_pyb_by_test: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
-"""The value of each test's `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
-_failed_tests: WeakSet[pytest.Item] = WeakSet()
-_kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
+# State that the hooks share: of a test, and then of the session.
+_PYB = pytest.StashKey["Pyb"]()
+"""The value of the `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
+_HAS_FAILED = pytest.StashKey[bool]()
+_KEPT_KUBECONFIGS = pytest.StashKey[list[str]]()
 """The kubeconfigs of the clusters that stay up."""
-_summaries: WeakKeyDictionary[pytest.Config, Summary] = WeakKeyDictionary()
+_SUMMARY = pytest.StashKey["Summary"]()
 """What to print after the last test, in a session that has used a cluster."""
-_factories: WeakKeyDictionary[pytest.Config, Clusters] = WeakKeyDictionary()
+_FACTORY = pytest.StashKey["Clusters"]()
 """The value of `pyb_factory`, while it exists."""
-_versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
+_VERSIONS = pytest.StashKey[list[str]]()
 """The Kubernetes versions of --pyb-kubernetes-version."""
-
-
-class _StoreRootlessNetwork(argparse.Action):
-    """Stores --pyb-rootless-network, and notes whether the user has asked for its default."""
-
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: object,
-        option_string: str | None = None,
-    ) -> None:
-        setattr(namespace, self.dest, values)
-        namespace.pyb_asks_for_host_network = values == "host"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -65,8 +48,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--pyb-strict",
         action="store_true",
-        help="run tests on strict clusters, which forgive nothing that Kubernetes does not; their"
-        " pods run on images",
+        help="behave as Kubernetes does (default)",
     )
     group.addoption(
         "--pyb-keep",
@@ -82,10 +64,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--pyb-rootless-network",
         choices=("host", "isolated"),
-        default="host",
-        action=_StoreRootlessNetwork,
-        help="network of the shared cluster's pods without root: host (default), or isolated (one"
-        " for each pod, with cluster DNS, as with root)",
+        help="network of the shared clusters' pods without root: isolated (one for each pod, with"
+        " cluster DNS; default), or host (default with full=False)",
     )
     group.addoption(
         "--pyb-kubernetes-version",
@@ -110,13 +90,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", usage())
     else:
         config.addinivalue_line("markers", "pybernetes: configure the `pyb` fixture")
-    if config.getoption("--pyb-strict") and config.getoption("pyb_asks_for_host_network", False):
-        raise pytest.UsageError(
-            "--pyb-rootless-network=host is not possible with --pyb-strict, whose pods have their"
-            " own networks"
-        )
-    _kept_kubeconfigs[config] = []
-    _versions[config] = _versions_of(config)
+    config.stash[_KEPT_KUBECONFIGS] = []
+    config.stash[_VERSIONS] = _versions_of(config)
 
 
 def _versions_of(config: pytest.Config) -> list[str]:
@@ -140,20 +115,22 @@ def _versions_of(config: pytest.Config) -> list[str]:
 def _summary_of(config: pytest.Config) -> Summary:
     from .summary import Summary
 
-    return _summaries.setdefault(config, Summary())
+    return config.stash.setdefault(_SUMMARY, Summary())
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Repeat tests for each version. pytest groups them, so each shared cluster starts once."""
-    versions = _versions[metafunc.config]
+    versions = metafunc.config.stash[_VERSIONS]
     if len(versions) < 2 or "_pyb_version" not in metafunc.fixturenames:
         return
     ids = versions
-    marker = metafunc.definition.get_closest_marker("pybernetes")
-    if marker and "pyb" in metafunc.fixturenames and marker.kwargs.get("kubernetes_version"):
+    from . import marker
+
+    own_version = marker.merged_arguments(metafunc.definition).get("kubernetes_version")
+    if own_version and "pyb" in metafunc.fixturenames:
         # A test that has its own version runs once, among the tests of the first version.
         versions = versions[:1]
-        ids = [str(marker.kwargs["kubernetes_version"])]
+        ids = [str(own_version)]
     metafunc.parametrize("_pyb_version", versions, ids=ids, indirect=True, scope="session")
 
 
@@ -162,7 +139,7 @@ def _pyb_version(request: pytest.FixtureRequest) -> str:
     """The current value of --pyb-kubernetes-version, if any."""
     if hasattr(request, "param"):  # there are several versions
         return str(request.param)
-    versions = _versions[request.config]
+    versions = request.config.stash[_VERSIONS]
     return versions[0] if versions else ""
 
 
@@ -184,99 +161,37 @@ def pyb_factory(
     clusters = Clusters(
         directory,
         _pyb_version,
-        strict=pytestconfig.getoption("--pyb-strict"),
         summary=_summary_of(pytestconfig),
         keeps_namespaces=pytestconfig.getoption("--pyb-keep"),
     )
     watcher = Watcher(directory)
-    _factories[pytestconfig] = clusters
+    pytestconfig.stash[_FACTORY] = clusters
     yield clusters
-    del _factories[pytestconfig]
+    del pytestconfig.stash[_FACTORY]
     clusters.close()
     watcher.close()  # not after a teardown that has failed, or was interrupted
 
 
 @pytest.fixture(scope="session")
-def pyb_cluster(request: pytest.FixtureRequest, _pyb_version: str) -> Cluster:
-    """The cluster that tests share: one for the session, or one for each xdist worker."""
-    is_strict = request.config.getoption("--pyb-strict")
-    cluster: Cluster = request.getfixturevalue(
-        "_pyb_strict_cluster" if is_strict else "_pyb_default_cluster"
-    )
-    return cluster
-
-
-@pytest.fixture(scope="session")
-def _pyb_default_cluster(
+def _pyb_shared(
     pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version: str
-) -> Cluster:
-    """The shared cluster with the default settings, or else that of --pyb-kubeconfig."""
-    kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
-    if kubeconfig:
-        return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
-    network = pytestconfig.getoption("--pyb-rootless-network")
-    return _start_shared_cluster(
-        pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network, strict=False
+) -> SharedClusters:
+    """The clusters that tests share, which start on first use."""
+    from .shared import SharedClusters
+
+    return SharedClusters(
+        pyb_factory,
+        pytestconfig,
+        version=_pyb_version,
+        summary=_summary_of(pytestconfig),
+        kept_kubeconfigs=pytestconfig.stash[_KEPT_KUBECONFIGS],
     )
 
 
 @pytest.fixture(scope="session")
-def _pyb_full_cluster(
-    request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
-) -> Cluster:
-    """The cluster that the tests marked `full=True` share, so that each image is unpacked once.
-
-    As with `pybernetes up --full`, its pods run from images and have networks of their own.
-    """
-    from pybernetes.cluster.settings import FULL
-
-    if request.config.getoption("--pyb-kubeconfig"):
-        cluster: Cluster = request.getfixturevalue("_pyb_default_cluster")
-        spec = cluster.spec
-        if spec and not (spec.privileged or spec.has_rootless_network):
-            raise pytest.UsageError("full=True: start the cluster of --pyb-kubeconfig with --full")
-        return cluster
-    return _start_shared_cluster(
-        pyb_factory, request.config, "pytest-full", _pyb_version, **FULL, strict=False
-    )
-
-
-@pytest.fixture(scope="session")
-def _pyb_strict_cluster(
-    request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
-) -> Cluster:
-    """The cluster that the tests marked `strict=True` share, or all tests with --pyb-strict."""
-    from pybernetes.cluster import data_dirs
-
-    config = request.config
-    if not config.getoption("--pyb-kubeconfig"):
-        return _start_shared_cluster(
-            pyb_factory, config, "pytest-strict", _pyb_version, strict=True
-        )
-    cluster: Cluster = request.getfixturevalue("_pyb_default_cluster")
-    spec = data_dirs.mirrored(cluster.kubeconfig.parent) if cluster.container else cluster.spec
-    if spec is None:
-        note = "Cannot tell whether the cluster of --pyb-kubeconfig is strict."
-        _summary_of(config).add_notes([note])
-    elif not spec.strict:
-        raise pytest.UsageError("start the cluster of --pyb-kubeconfig with --strict")
-    return cluster
-
-
-def _start_shared_cluster(
-    factory: Clusters, config: pytest.Config, prefix: str, version: str, **settings: Any
-) -> Cluster:
-    """Start a shared cluster, whose services run in processes of their own.
-
-    With --pyb-keep, it gets a name such as `pytest-1-34-gw0`, by which the next run finds it.
-    """
-    if not config.getoption("--pyb-keep"):
-        return factory.in_processes(**settings)
-    worker = getattr(config, "workerinput", {}).get("workerid", "")
-    name = "-".join(filter(None, (prefix, version.replace(".", "-"), worker)))
-    cluster = factory.in_processes(keep=name, **settings)
-    _kept_kubeconfigs[config].append(str(cluster.kubeconfig))
-    return cluster
+def pyb_cluster(_pyb_shared: SharedClusters) -> Cluster:
+    """The cluster that tests share: one for the session, or one for each xdist worker."""
+    return _pyb_shared.with_settings({})
 
 
 @pytest.fixture
@@ -285,48 +200,61 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
     require_unix()
     from . import marker
 
-    choice = marker.parse(request.node.get_closest_marker("pybernetes"))
+    choice = marker.choice_of(request.node)
     if choice.snapshot is not None:
-        namespace = _restore(request, marker.find_snapshot(request, choice.snapshot))
+        namespace = _restore(request, choice)
     else:
         namespace = _cluster_for(request, choice).namespace(_namespace_prefix(request.node.name))
-    _pyb_by_test[request.node] = namespace
+    request.node.stash[_PYB] = namespace
     yield namespace
+    del request.node.stash[_PYB]
     if choice.is_dedicated:
         namespace.cluster.close()
     else:
-        is_kept = request.node in _failed_tests and request.config.getoption("--pyb-keep")
-        namespace.close(keep_objects=is_kept)
+        has_failed = request.node.stash.get(_HAS_FAILED, False)
+        namespace.close(keep_objects=has_failed and request.config.getoption("--pyb-keep"))
 
 
-def _restore(request: pytest.FixtureRequest, snapshot: Snapshot | Path) -> Pyb:
+def _restore(request: pytest.FixtureRequest, choice: ClusterChoice) -> Pyb:
     """Start a copy of a snapshot; return the namespace in which the snapshot was taken."""
+    from . import marker
+
+    snapshot = marker.find_snapshot(request, choice.snapshot)
     factory: Clusters = request.getfixturevalue("pyb_factory")
     # After the test, the factory keeps the copy running for reuse. Stop it when the module ends.
     module = request.node.getparent(pytest.Module) or request.node
     module.addfinalizer(factory.stop_idle)
-    return factory.restore(snapshot).in_namespace(getattr(snapshot, "namespace", "default"))
+    copy = factory.restore(snapshot)
+    assert copy.spec is not None  # it runs on this machine
+    try:
+        marker.require_settings(copy.spec, choice.settings, whose="the snapshot")
+    except pytest.UsageError:
+        copy.close()
+        raise
+    return copy.in_namespace(getattr(snapshot, "namespace", "default"))
 
 
 def _cluster_for(request: pytest.FixtureRequest, choice: ClusterChoice) -> Cluster:
     """Return the shared cluster that fits a test's marker, or start a dedicated cluster."""
-    from pybernetes.cluster.settings import FULL
+    if choice.is_dedicated:
+        factory: Clusters = request.getfixturevalue("pyb_factory")
+        return factory(**choice.settings)
+    if choice.settings:
+        shared: SharedClusters = request.getfixturevalue("_pyb_shared")
+        return shared.with_settings(choice.settings)
+    cluster: Cluster = request.getfixturevalue("pyb_cluster")  # a project may have overridden it
+    return cluster
 
-    is_strict_run = request.config.getoption("--pyb-strict")
-    is_strict = is_strict_run if choice.is_strict is None else choice.is_strict
-    if not choice.is_dedicated:
-        if choice.is_full and not is_strict:
-            fixture = "_pyb_full_cluster"
-        elif is_strict == is_strict_run:
-            fixture = "pyb_cluster"  # a project may have overridden it
-        else:
-            fixture = "_pyb_strict_cluster" if is_strict else "_pyb_default_cluster"
-        shared: Cluster = request.getfixturevalue(fixture)
-        return shared
-    factory: Clusters = request.getfixturevalue("pyb_factory")
-    if choice.is_full:
-        return factory.in_processes(**choice.settings, **FULL, strict=is_strict)
-    return factory(**choice.settings, strict=is_strict)
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Fail a test whose markers ask for another cluster than its fixtures would give it."""
+    fixtures = getattr(item, "fixturenames", ())
+    if "_pyb_version" in fixtures and item.get_closest_marker("pybernetes"):
+        require_unix()
+        from . import marker
+
+        marker.require_followed(marker.choice_of(item), fixtures)
 
 
 def _namespace_prefix(test_name: str) -> str:
@@ -350,7 +278,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any]:
 
 
 def _heal_at_teardown(owner: pytest.FixtureRequest | pytest.Item) -> None:
-    if (factory := _factories.get(owner.config)) is not None:
+    if (factory := owner.config.stash.get(_FACTORY, None)) is not None:
         for tear_down in factory.claim_node_faults():
             owner.addfinalizer(tear_down)
 
@@ -359,7 +287,7 @@ def _heal_at_teardown(owner: pytest.FixtureRequest | pytest.Item) -> None:
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Fail a passing test if a fault that it set up with `pyb.faults` never took effect."""
     __tracebackhide__ = True
-    if (namespace := _pyb_by_test.get(item)) is not None:
+    if (namespace := item.stash.get(_PYB, None)) is not None:
         namespace.faults.clear()  # this raises for such a fault
 
 
@@ -369,14 +297,14 @@ def pytest_runtest_makereport(
 ) -> Generator[None, Any]:
     """Save the artifacts of a failed test's namespace, and name them in the report."""
     outcome = yield
-    namespace = _pyb_by_test.get(item)
+    namespace = item.stash.get(_PYB, None)
     if namespace is None or outcome.excinfo or call.when == "teardown":
         return
     report = outcome.get_result()
     if report.failed:
         from . import evidence
 
-        _failed_tests.add(item)
+        item.stash[_HAS_FAILED] = True
         configured = item.config.getoption("--pyb-failures")
         parent = Path(configured) if configured else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
@@ -389,8 +317,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     """Report an xdist worker's kept clusters and its summary to the main process."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
-        output["pybernetes_kept"] = _kept_kubeconfigs[session.config]
-        if summary := _summaries.get(session.config):
+        output["pybernetes_kept"] = session.config.stash[_KEPT_KUBECONFIGS]
+        if summary := session.config.stash.get(_SUMMARY, None):
             output["pybernetes_notes"] = summary.notes
             output["pybernetes_messages"] = summary.messages_by_test
 
@@ -399,7 +327,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 def pytest_testnodedown(node: Any) -> None:
     """Collect the clusters that an xdist worker keeps, and its summary."""
     output = getattr(node, "workeroutput", {})
-    _kept_kubeconfigs[node.config].extend(output.get("pybernetes_kept", ()))
+    node.config.stash[_KEPT_KUBECONFIGS].extend(output.get("pybernetes_kept", ()))
     if "pybernetes_notes" in output:
         summary = _summary_of(node.config)
         summary.add_notes(output["pybernetes_notes"])
@@ -411,9 +339,9 @@ def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     """Print the summary, and the locations of the clusters that were kept."""
-    summary = _summaries.get(config)
+    summary = config.stash.get(_SUMMARY, None)
     if summary and (text := "\n".join(summary.lines())):
         terminalreporter.write_sep("=", "pybernetes", yellow=True)
         terminalreporter.write_line(text)
-    for kubeconfig in _kept_kubeconfigs[config]:
+    for kubeconfig in config.stash[_KEPT_KUBECONFIGS]:
         terminalreporter.write_line(f"A cluster is still up: export KUBECONFIG={kubeconfig}")

@@ -23,13 +23,14 @@ from pybernetes.testbed.operator import settle
 from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
 from .background import Background, run_while_alive
-from .clock import AsyncClock, Clock
+from .clock import IN_TEST_PROCESS, AsyncClock, Clock
 from .event_reader import EventReader
 from .faults import Faults, Requests
 from .forms import Selector, seconds, with_usage
 from .methods import async_method, blocking_method
 from .namespace import SETTLE_S, WAIT_S, Namespace
 from .nodes import AsyncNodes, Nodes
+from .run_images import RunImages
 from .summary import Summary
 
 if TYPE_CHECKING:
@@ -60,6 +61,7 @@ class Cluster:
         container: str = "",
         clock: clocks.Clock | None = None,
         summary: Summary | None = None,
+        images: RunImages | None = None,
         annotations: Mapping[str, str] = {},
     ) -> None:
         """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
@@ -87,6 +89,7 @@ class Cluster:
         self.event_reader = EventReader(summary or Summary(), spec, self.access, self._exit_stack)
         self.nodes = Nodes(self)
         """Stops, pauses, isolates and heals nodes with their pods."""
+        self.run_images = images or RunImages()
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> Pyb:
@@ -130,8 +133,7 @@ class Cluster:
         is_dedicated = self._life is not None
         if self.spec is None or not (is_dedicated or volumes):
             raise ValueError(
-                f"{verb}: needs a dedicated cluster: one of pyb_factory(), or"
-                ' pytest.mark.pybernetes(isolation="cluster")'
+                f"{verb}: needs {IN_TEST_PROCESS}. Any local cluster allows snapshot(volumes=True)"
             )
         from pybernetes.testbed.snapshot import take
 

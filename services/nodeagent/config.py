@@ -56,7 +56,7 @@ class Config(ComponentOptions):
         Path("/etc/resolv.conf"), "resolv.conf for pods with dnsPolicy Default"
     )
     listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
-    strict: bool = option(False, "forgive nothing that Kubernetes does not")
+    strict: bool = option(True, "behave as Kubernetes does; see `pybernetes up --no-strict`")
     data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
     runtime: str = option(
         "auto", "container runtime: auto (Docker if available), process, docker or cri"
@@ -68,7 +68,7 @@ class Config(ComponentOptions):
         "unix:///run/containerd/containerd.sock", "containerd or CRI-O endpoint for --runtime cri"
     )
     images: str = option(
-        "auto",
+        "always",
         "whether the process runtime uses images: always, never (run the host's programs), or"
         " auto (if the image is loaded or the host lacks the command)",
     )

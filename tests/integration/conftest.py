@@ -61,8 +61,16 @@ def cluster(
 ) -> Iterator[LocalCluster]:
     """A two-node cluster per runtime; the process runtime's cluster has three store members."""
     stores = 3 if request.param == "process" else 1
-    with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
+    with pyb_factory.in_processes(
+        stores=stores, nodes=2, runtime=request.param, images="never"
+    ) as up:
         yield LocalCluster.of(up.spec)
+
+
+@pytest.fixture(scope="session")
+def pyb_cluster(pyb_factory: Clusters) -> Cluster:
+    """The shared cluster. Its pods run the host's programs, so that the tests need no registry."""
+    return pyb_factory.in_processes(images="never")
 
 
 @pytest.fixture(scope="session")

@@ -64,7 +64,7 @@ def gain_access_to_container_files() -> None:
 def detect_owner_keeping() -> OwnerKeeping:
     """Return whether this host needs real or recorded owners, as an `OwnerKeeping`.
 
-    Unless this process is root, it forks a child that tries to create namespaces.
+    Unless this process is root, it starts a process that tries to create namespaces.
     """
     if is_root():
         return REAL_OWNERS

@@ -4,14 +4,14 @@ import os
 from typing import Final
 
 from pybernetes import own_process
-from pybernetes.linux import apparmor, is_gvisor, namespaces
+from pybernetes.linux import apparmor, is_gvisor
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.pids import read_status
 from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ..shim import namespace_probe
-from .privileges import is_root
+from . import probes
 
 USERNS_ALLOWED: Final = "/proc/sys/kernel/unprivileged_userns_clone"
 APPARMOR_RESTRICTS: Final = "/proc/sys/kernel/apparmor_restrict_unprivileged_userns"
@@ -22,18 +22,14 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 def restriction(*, network: bool) -> Restriction | None:
     """Return what forbids the namespaces, if anything.
 
-    A forked child probes this by trying to create them, with a network namespace if `network` is
-    set.
+    The probe tries to create them, with a network namespace if `network` is set.
     """
-    extra_flags = namespaces.NET if network else 0
-    return explain(namespace_probe.probe(is_root=is_root(), extra_flags=extra_flags))
+    return explain(probes.run(probes.NAMESPACES_WITH_NETWORK if network else probes.NAMESPACES))
 
 
 def can_trace() -> bool:
     """Return whether containers that cannot get namespaces can run under a tracer."""
-    from ..shim.traced import tracer  # imported lazily, since few hosts need it
-
-    return tracer.is_allowed()
+    return bool(probes.run(probes.TRACER))
 
 
 def explain(probe_result: int) -> Restriction | None:

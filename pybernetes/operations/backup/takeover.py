@@ -9,7 +9,6 @@ from typing import Any
 
 from pybernetes.cluster.settings import BACKUP_SCHEDULE
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.cluster.spec_changes import with_implied
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 from ..machines import core
@@ -83,8 +82,7 @@ def restored_spec(
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
     if spec.machine and stores:  # in a multi-machine cluster, a machine has one store member
         spec = replace(spec, stores=1)
-    # The backup's pods may have been fake, so that its --strict did not imply --full.
-    return with_implied(replace(spec, **overrides), overrides)
+    return replace(spec, **overrides)
 
 
 def only_machine(original: ClusterSpec) -> Machine:

@@ -54,7 +54,7 @@ def load_image(
         if may_be_file and _means_archive(source, runtime):
             names = _load_archive(spec, runtime, expand(source), name)
         elif image := _choose_local_image(spec, runtime, source, report):
-            names = _load_local_image(spec, runtime, image, name)
+            names = load_local_image(spec, runtime, image, name)
         elif may_be_file and expand(source).exists():  # not an archive; the attempt explains why
             names = _load_archive(spec, runtime, expand(source), name)
         elif may_be_file:
@@ -93,7 +93,7 @@ def _choose_local_image(
     return local_images.choose(name, spec, report)
 
 
-def _load_local_image(
+def load_local_image(
     spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, new_name: str
 ) -> list[str]:
     """Load a local image, through an archive unless the runtime can use it in place.

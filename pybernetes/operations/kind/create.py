@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import ports, preflight
-from pybernetes.cluster.settings import ISOLATED
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
@@ -35,7 +34,7 @@ FIELDS_BY_VARIABLE = {
 VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
 """Sets the Kubernetes version if no node image has a version in its tag."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT"
-"""If `true` or `1`, the cluster is strict, as with `pybernetes up --strict`."""
+"""If `false` or `0`, the cluster is like that of `pybernetes up --no-strict`."""
 STRICT_VERSION_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
 """If `true`, a node image whose version cannot be emulated is an error."""
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
@@ -119,16 +118,14 @@ def spec_fields(
         for variable, field in FIELDS_BY_VARIABLE.items()
         if os.environ.get(variable)
     }
-    if environment_fields.get("runtime", "auto") in ("auto", "process"):
-        # As in kind, give each pod its own network and cluster DNS, instead of the host's network.
-        environment_fields.setdefault("rootless_network", ISOLATED)
     return {
         "nodes": len(nodes),
         "kind_nodes": nodes,
         "context": f"kind-{name}",
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
-        "images": "always",  # never run a host program in place of a container's image
+        # Docker's own images would hide a forgotten `kind load` or pull secret.
+        "runtime": "process",
         "strict": _is_strict(),
         **patched_fields,
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
@@ -138,7 +135,7 @@ def spec_fields(
 
 def _is_strict() -> bool:
     """Return whether the environment asks for a strict cluster. Raises ClusterError."""
-    value = os.environ.get(STRICT_VARIABLE) or "false"
+    value = os.environ.get(STRICT_VARIABLE) or "true"
     if value not in ("true", "1", "false", "0"):
         raise ClusterError(f"{STRICT_VARIABLE}: Invalid value: {value!r}: must be true or false")
     return value in ("true", "1")
