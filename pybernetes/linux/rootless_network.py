@@ -103,7 +103,7 @@ class RootlessNetwork:
 
     @property
     def outside_dns_address(self) -> str:
-        """Where a strict cluster takes the queries for other DNS servers; no Service gets it."""
+        """Where the proxy takes the queries for other DNS servers; no Service gets it."""
         return str(self.services.network_address)
 
     def has(self, host: str) -> bool:

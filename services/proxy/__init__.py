@@ -51,8 +51,8 @@ whenever netlink reports a change.
 Several machines: each pair chooses a direct route or VXLAN, based on their Nodes (ADR 33).
 
 Faults of applications: the TCP relay answers a client as the backend does, through raw sockets
-(ADR 49). A default proxy still retries and avoids failing backends, and a strict one behaves like
-kube-proxy. Both report such failures as Events (`sync/failure_events.py`).
+(ADR 49). Like kube-proxy, it makes one attempt at a random backend. It reports failures as Events
+(`sync/failure_events.py`). Only the gateway retries (`core/gateway/balancer.py`).
 
 Node faults: an nftables table on the bridge drops the packets of pods, and the relay silences the
 connections that it terminates (`faults/enforcer.py`, ADR 50). A node that is cut from the control

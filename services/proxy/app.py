@@ -25,6 +25,7 @@ from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
+from pybernetes.contracts import waits
 from pybernetes.linux import high_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
@@ -38,10 +39,7 @@ from .config import (
     with_kubeconfig,
     with_rootless_network,
 )
-from .core.balancer import Load
 from .core.compiler import Compiler
-from .core.outliers import Outliers
-from .core.records import KUBEADM_TTL_S, TTL_S
 from .core.service_routes import Networks
 from .core.table import PROTOCOLS, Front
 from .core.zone import Zone
@@ -131,7 +129,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     metrics = ProxyMetrics(
         syncs, proxy.engine, client, config.apiserver, clock, gateway=http_routes.metrics
     )
-    RoutesServicer(client, listeners, proxy.load, proxy.outliers).add_to(rpc)
+    RoutesServicer(client, listeners, proxy.engine).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
     tasks.create_task(client.watches.report(rpc.health), name="stale-watches")
@@ -164,9 +162,7 @@ def _create_shared_parts(
     network: Network,
 ) -> Proxy:
     """Create what most other parts need: the relay engine, informers and the event recorder."""
-    load = Load()
-    outliers = Outliers()
-    engine = Engine(load, outliers, network=network)
+    engine = Engine(network=network)
     informers = Informers(client, tasks, managed_fields=False, release=config.release)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
     return Proxy(
@@ -178,8 +174,6 @@ def _create_shared_parts(
         writers=Writers(tasks),
         files=SavedFiles(),
         engine=engine,
-        load=load,
-        outliers=outliers,
     )
 
 
@@ -194,23 +188,13 @@ def _create_routing(
     http_routes = Trigger(proxy)
     on_bind_error = http_routes.with_port_yielding(warnings.report_bind_error)
     rng = random.SystemRandom()
-    failure_events = FailureEvents(proxy.events, proxy.informers, proxy.engine.network, progress)
+    failure_events = FailureEvents(proxy.events, proxy.informers, progress)
     proxy.tasks.create_task(failure_events.run(), name="failure-events")
     proxy.engine.report_failure = failure_events.record
-    listeners = Listeners(
-        proxy.engine,
-        proxy.load,
-        proxy.outliers,
-        rng,
-        on_bind_error,
-        port_rules,
-        is_strict=config.strict,
-        report_failure=failure_events.record,
-    )
-    listeners.on_departure = failure_events.on_departure
+    listeners = Listeners(proxy.engine, rng, on_bind_error, port_rules)
     resources.callback(listeners.stop)
-    dns_ttl_s = KUBEADM_TTL_S if config.strict else TTL_S
-    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", dns_ttl_s)
+    durations = waits.of(strict=config.strict)
+    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", durations.dns_ttl_s)
     compiler = Compiler(reserved_fronts(config), networks)
     faults = _create_faults(proxy, listeners, compiler, http_routes, rootless)
     follower = Follower(
@@ -222,7 +206,7 @@ def _create_routing(
         data_dir=config.data_dir,
         progress=progress,
         syncs=syncs,
-        lags=config.strict,
+        sync_period_s=durations.service_sync_period_s,
         is_local=proxy.engine.network.is_local,
     )
     if (nodes := proxy.engine.network.nodes) is not None:
@@ -242,7 +226,7 @@ def _create_routing(
 def _create_dns_servers(
     proxy: Proxy, zone: Zone, rootless: RootlessNetwork | None
 ) -> list[DnsServer]:
-    """Create cluster DNS and, for strict rootless pods, the stand-in for all other servers."""
+    """Create cluster DNS and, for rootless pods, the stand-in for all other servers."""
     config = proxy.config
     if not config.dns_address:
         return []
@@ -257,7 +241,7 @@ def _create_dns_servers(
         files=proxy.files,
     )
     servers = [cluster_dns]
-    if rootless is not None and config.strict:
+    if rootless is not None:
         servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
     return servers
 
@@ -283,7 +267,7 @@ def _create_faults(
 ) -> Faults:
     config = proxy.config
     outside_dns_fronts = []
-    if rootless is not None and config.strict:
+    if rootless is not None:
         address = rootless.outside_dns_address
         outside_dns_fronts = [Front(address, config.dns_port, protocol) for protocol in PROTOCOLS]
     parts = Parts(
@@ -331,7 +315,7 @@ def _open_pod_network(
 ) -> None:
     """Give `network` the nodes' own networks and the wire, where the cluster has them."""
     if config.node_networks is not None:
-        from .relay.node_networks import NodeSockets  # only a strict cluster has them
+        from .relay.node_networks import NodeSockets  # not every cluster has them
 
         network.nodes = NodeSockets(config.node_networks, IPv4Address(config.gateway_ip), rootless)
     if rootless is not None or has_host_bridge(config):

@@ -24,7 +24,7 @@ class Config(ComponentOptions):
     """The Service proxy (kube-proxy) and cluster DNS."""
 
     listen: str = option("127.0.0.1:10256", "address for /metrics and /healthz (HTTPS) and gRPC")
-    strict: bool = option(True, "behave as Kubernetes does; see `pybernetes up --no-strict`")
+    strict: bool = option(True, "use Kubernetes' sync period and DNS TTL, not shorter ones")
     kubeconfig: Path | None = option(
         None,
         "kubeconfig of a joined node; provides the API server, credentials and network settings",

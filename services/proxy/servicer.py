@@ -7,9 +7,8 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.routes import v1_pb2 as pb
 from pybernetes.rpc.routes import v1_pb2_grpc as pb_grpc
 
-from .core.balancer import Load
-from .core.outliers import Outliers
 from .core.table import Route, page
+from .relay.engine import Engine
 from .relay.listeners import Listeners
 
 BACKENDS_SHOWN_MAX = 100
@@ -23,13 +22,11 @@ Pods are included because a host port's route names its pod.
 class RoutesServicer(pb_grpc.RoutesServicer):
     """Reads the proxy's state on demand, so it adds no cost to forwarding."""
 
-    def __init__(
-        self, client: ObjectsClient, listeners: Listeners, load: Load, outliers: Outliers
-    ) -> None:
+    def __init__(self, client: ObjectsClient, listeners: Listeners, engine: Engine) -> None:
         self._client = client
         self._listeners = listeners
-        self._load = load
-        self._outliers = outliers
+        self._load = engine.load
+        self._failed_backends = engine.failed_backends
 
     def add_to(self, rpc: RpcServer) -> None:
         """Add the API to a server that has not started."""
@@ -55,7 +52,7 @@ class RoutesServicer(pb_grpc.RoutesServicer):
     def _message(self, route: Route, connections: int) -> pb.Route:
         """Describe a route. Unhealthy backends come first, because the list is cut short."""
         backends = sorted(
-            (not self._outliers.has_failed(backend), backend) for backend in route.backends
+            (backend not in self._failed_backends, backend) for backend in route.backends
         )
         front = route.front
         message = pb.Route(

@@ -1,8 +1,8 @@
 """What it costs that the TCP relay holds SYNs and watches for silence.
 
 Run as root: .venv/bin/python tests/benchmarks/bench_relay.py [--baseline CHECKOUT]    (2 minutes)
-It needs nginx and wrk. A strict proxy is compared with a default one, or both with that of another
-checkout, which needs its own .venv.
+It needs nginx and wrk. The proxy can be compared with that of another checkout, which needs its own
+.venv.
 """
 
 import argparse
@@ -87,20 +87,14 @@ def main() -> None:
     _, descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
     with ExitStack() as stack:
-        sites = {
-            "default": Site(stack.enter_context(lab())),
-            "strict": Site(stack.enter_context(lab(PYBERNETES_PROXY_STRICT="true"))),
-        }
-        peer = "default"
+        sites = {"ours": Site(stack.enter_context(lab()))}
         if arguments.baseline:
-            peer = "baseline"
             program = arguments.baseline / ".venv/bin/pybernetes"
-            sites[peer] = Site(stack.enter_context(lab(program)))
+            sites["baseline"] = Site(stack.enter_context(lab(program)))
         loads = {"new connections": ("-H", "Connection: close"), "keep-alive requests": ()}
         for title, flags in loads.items():
-            for name in sites.keys() - {peer}:
-                pair = {each: sites[each].load(arguments.seconds, *flags) for each in (name, peer)}
-                compare(title, pair, arguments.rounds)
+            samples = {name: site.load(arguments.seconds, *flags) for name, site in sites.items()}
+            compare(title, samples, arguments.rounds)
         for name, site in sites.items():
             before_mib = site.resident_mib()
             after_mib, descriptors = site.flood()

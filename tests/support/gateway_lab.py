@@ -18,9 +18,8 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc.channel import dial
-from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.gateway import model
-from pybernetes.services.proxy.core.outliers import Outliers
+from pybernetes.services.proxy.core.load import Load
 from pybernetes.services.proxy.gateway.limits import GatewayLimits
 from pybernetes.services.proxy.gateway.server import Address, GatewayServer
 from pybernetes.services.proxy.relay.sockets import Network
@@ -146,7 +145,6 @@ class Lab:
             self.network,
             slices,
             self.load,
-            Outliers(),
             random.Random(1),
             tasks,
             lambda *report: self.reports.append(report),

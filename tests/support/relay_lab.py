@@ -20,9 +20,8 @@ from ipaddress import IPv4Network
 from typing import Any
 
 from pybernetes.services.proxy.core import firewall
-from pybernetes.services.proxy.core.balancer import Balancer, Load
+from pybernetes.services.proxy.core.balancer import Balancer
 from pybernetes.services.proxy.core.failures import Failure
-from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.firewall.nftables import Nftables
 from pybernetes.services.proxy.relay.engine import Engine
@@ -44,19 +43,15 @@ class Relay:
     def __init__(self, sockets: ExitStack) -> None:
         self.sockets = sockets
         self.failures: list[Failure] = []
-        self.load = Load()
-        self.outliers = Outliers()
         network = Network()
         network.wire = sockets.enter_context(closing(Wire()))
-        self.engine = Engine(self.load, self.outliers, connect_timeout_s=0.2, network=network)
+        self.engine = Engine(check_s=0.2, network=network)
         self.engine.report_failure = self.failures.append
 
-    def serve(
-        self, *backends: Backend, address: Address = SERVICE, is_strict: bool = False
-    ) -> socket.socket:
+    def serve(self, *backends: Backend, address: Address = SERVICE) -> socket.socket:
         route = Route("default/web", "", Front(*address), backends)
         rng = random.Random(1)
-        balancer = Balancer(route, self.load, self.outliers, rng, is_strict=is_strict)
+        balancer = Balancer(route, rng)
         listener = self.engine.listen(Place(*address))
         self.engine.open(listener, balancer, Place(*address))
         return listener

@@ -25,9 +25,6 @@ class Failure(NamedTuple):
     route: Route
     backend: Backend
     error_number: int
-    """0 if the backend was not tried, because it has failed before."""
-    is_hidden: bool
-    """Whether another backend takes over. A UDP client still loses the refused datagram."""
     connection_count: int = 1
     is_cut: bool = False
     """Whether a node fault has kept the client from the backend."""
@@ -48,8 +45,7 @@ class Report(NamedTuple):
         noun = "connection" if route.front.protocol == TCP else "UDP flow"
         subject = f"1 {noun}" if count == 1 else f"{count} {noun}s"
         _, _, service_name = route.service.partition("/")
-        outcome = "would have failed on Kubernetes" if self.total.is_hidden else "failed"
-        return f"{subject} to Service {service_name} {outcome}: {self.cause}"
+        return f"{subject} to Service {service_name} failed: {self.cause}"
 
 
 SlicesOf = Callable[[Route], Sequence[EndpointSlice]]
@@ -61,7 +57,7 @@ class Tally:
     """The failures of one endpoint of one Service."""
 
     failure: Failure
-    """The latest one that has an error."""
+    """The latest one."""
     due_s: float
     cause: str = ""
     """Found at the first report, and kept: the pod's later fate would suggest another."""
@@ -74,21 +70,18 @@ class Tallies:
     """Decides when to report: at once, and then less and less often while failures go on."""
 
     def __init__(self) -> None:
-        self._tallies: dict[tuple[str, Backend, bool], Tally] = {}
+        self._tallies: dict[tuple[str, Backend], Tally] = {}
 
     def add(self, failure: Failure, now_s: float) -> bool:
         """Count a failure; return whether its endpoint had none lately."""
-        key = (failure.route.service, failure.backend, failure.is_hidden)
+        key = (failure.route.service, failure.backend)
         tally = self._tallies.get(key)
-        if tally is None and not failure.error_number:
-            return False  # it has failed a client of another Service, or of an Ingress
         is_new = tally is None
         if tally is None:
             if len(self._tallies) >= TALLIES_MAX:
                 del self._tallies[next(iter(self._tallies))]
             tally = self._tallies[key] = Tally(failure, due_s=now_s + FIRST_DELAY_S)
-        if failure.error_number:
-            tally.failure = failure
+        tally.failure = failure
         tally.count += failure.connection_count
         return is_new
 
@@ -121,32 +114,27 @@ class Tallies:
         return reports
 
 
-def find_endpoint(slices: Iterable[EndpointSlice], backend: Backend) -> Endpoint | None:
+def _find_endpoint(slices: Iterable[EndpointSlice], backend: Backend) -> Endpoint | None:
     """Return the endpoint that has a backend's address."""
     endpoints = (endpoint for endpoint_slice in slices for endpoint in endpoint_slice.endpoints)
     return next((endpoint for endpoint in endpoints if backend.address in endpoint.addresses), None)
-
-
-def is_leaving(endpoint: Endpoint | None) -> bool:
-    """Return whether an endpoint's pod is terminating or gone."""
-    return endpoint is None or bool(endpoint.conditions.terminating)
 
 
 def _cause(failure: Failure, current_slices: Sequence[EndpointSlice]) -> str:
     address, port = failure.backend
     is_refused = failure.error_number == errno.ECONNREFUSED
     symptom = f"refuses port {port}" if is_refused else f"does not answer on port {port}"
-    listed = find_endpoint(failure.route.slices, failure.backend)
+    listed = _find_endpoint(failure.route.slices, failure.backend)
     if listed is None:  # a UDP flow can outlast its endpoint
         return f"endpoint {address} has left the Service, and {symptom}."
-    pod = pod_name(listed)
+    pod = _pod_name(listed)
     if failure.is_cut:
         subject = f"pod {pod}" if pod else f"endpoint {address}"
         return f"{subject} was cut off by a node fault while it was Ready. Let the client retry."
     if not pod:
         return f"endpoint {address} is listed as ready but {symptom}. Correct its EndpointSlice."
-    endpoint = find_endpoint(current_slices, failure.backend)
-    if endpoint is None or is_leaving(endpoint):
+    endpoint = _find_endpoint(current_slices, failure.backend)
+    if endpoint is None or endpoint.conditions.terminating:
         others = (other for each in current_slices for other in each.endpoints)
         if not any(is_ready(other.conditions) for other in others):
             return (
@@ -164,7 +152,7 @@ def _cause(failure: Failure, current_slices: Sequence[EndpointSlice]) -> str:
     )
 
 
-def pod_name(endpoint: Endpoint | None) -> str:
+def _pod_name(endpoint: Endpoint) -> str:
     """Return the name of an endpoint's pod, or "" if it has none."""
-    target = endpoint.target_ref if endpoint is not None else None
+    target = endpoint.target_ref
     return target.name if target is not None and target.kind == "Pod" else ""

@@ -18,9 +18,7 @@ from pybernetes.rules import cluster_ips
 from . import wire
 
 TTL_S = 5
-"""CoreDNS' default record TTL. It bounds how long a client may keep using a deleted pod."""
-KUBEADM_TTL_S = 30
-"""The TTL that kubeadm, and so kind, configures. It turns CoreDNS' own cache off for the zone."""
+"""CoreDNS' default TTL, for records outside the cluster's zone, which has its own."""
 
 TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 

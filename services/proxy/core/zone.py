@@ -2,9 +2,6 @@
 
 A Service's records are built at the first query after it changed. An address in `bytes` is packed.
 The *apex* is the zone's own name.
-
-Differs: only a strict cluster watches namespaces. In another, `<namespace>.svc` exists only while
-it has a Service, and pod names resolve in any namespace.
 """
 
 import struct

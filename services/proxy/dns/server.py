@@ -86,8 +86,7 @@ def configure_dns(
 
     # This task starts before the server, so that saved settings apply to the first queries too.
     tasks.create_task(configure(), name="dns-config")
-    if config.strict:
-        tasks.create_task(_follow_namespaces(informers.of(Namespace), zone), name="dns-namespaces")
+    tasks.create_task(_follow_namespaces(informers.of(Namespace), zone), name="dns-namespaces")
     return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
 
 

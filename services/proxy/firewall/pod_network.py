@@ -103,11 +103,8 @@ class Firewall:
         if networks.load_balancers:
             exempt.append(networks.load_balancers)
         messages = own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
-        if self._config.strict:
-            messages += own_tables.no_ping_chain(
-                own_tables.nat_table(self._pods), networks.services
-            )
-        return messages
+        table = own_tables.nat_table(self._pods)
+        return messages + own_tables.no_ping_chain(table, networks.services)
 
     async def _watch_host(self) -> None:
         """Set `_openings_stale` whenever another program changes the host's nftables rules."""

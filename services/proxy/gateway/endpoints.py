@@ -13,7 +13,7 @@ import socket
 from collections.abc import Collection, Iterator
 from math import inf
 from time import monotonic
-from typing import Final, NamedTuple
+from typing import Final
 from weakref import WeakValueDictionary
 
 from pybernetes.api.discovery_v1 import EndpointSlice
@@ -22,11 +22,12 @@ from pybernetes.formats.http1 import HttpError
 from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 
-from ..core.balancer import Balancer, Load
+from ..core.gateway.balancer import RetryingBalancer
 from ..core.gateway.endpoints import backends_of, external_backends
 from ..core.gateway.model import ExternalRef, ServicePortRef
-from ..core.outliers import Outliers
-from ..core.table import Backend, Front, Inconsistent, Route
+from ..core.gateway.outliers import Outliers
+from ..core.load import Load
+from ..core.table import TCP, Backend, Front, Inconsistent, Route
 from ..relay.sockets import Network
 from .pools import POOLS, Dialer, Pool
 
@@ -40,7 +41,7 @@ EXTERNAL_IDLE_S: Final = 600.0
 
 _SERVICE_INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
-"""A placeholder: a balancer's route needs a frontend, but requests can arrive on any."""
+"""A placeholder: a route needs a frontend, but requests can arrive on any."""
 _NO_ROUTE: Final = Route(service="", port_name="", front=_NO_FRONT, backends=())
 _LOCAL_ERRNOS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
@@ -49,24 +50,11 @@ _LOCAL_ERRNOS: Final = frozenset(
 log = get_logger("gateway")
 
 
-class _AffinityChooser(NamedTuple):
-    """Chooses the endpoint that session affinity prefers, unless it is gone or has been tried."""
-
-    backend: Backend
-    balancer: Balancer
-
-    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        if self.backend not in tried and self.balancer.has(self.backend):
-            return self.backend
-        return self.balancer.pick(client_ip, now_s, tried)
-
-
 class _PortState:
     """A port of a Service or external host that has had requests."""
 
-    def __init__(self, route: Route, balancer: Balancer) -> None:
+    def __init__(self, route: Route) -> None:
         self.route = route
-        self.balancer = balancer
         self.pools: dict[tuple[Backend, str], Pool] = {}  # by endpoint and protocol
         self.server_name = ""  # for SNI; only an external host has one
 
@@ -79,16 +67,15 @@ class Endpoints:
         network: Network,
         slices: Informer[EndpointSlice],
         load: Load,
-        outliers: Outliers,
         rng: random.Random,
         dialer: Dialer,
     ) -> None:
         self.load = load
-        self.outliers = outliers
+        self.outliers = Outliers()
         self.dialer = dialer
         self._network = network
         self._slices = slices
-        self._rng = rng
+        self._balancer = RetryingBalancer(load, self.outliers, rng)
         self._ports: dict[ServicePortRef | ExternalRef, _PortState] = {}
         self._resolved_s: dict[ExternalRef, float] = {}
         """When each external name was resolved, the oldest first."""
@@ -110,9 +97,14 @@ class Endpoints:
     ) -> tuple[Backend, Pool]:
         """Return an endpoint that is not in `tried`, and its pool. Raises HttpError."""
         port = self._ports.get(ref) or self._create_port(ref)
-        chooser = port.balancer if preferred is None else _AffinityChooser(preferred, port.balancer)
-        # The network limits the choice to endpoints that NetworkPolicies let the client reach.
-        backend = self._network.pick(chooser, client_ip, now_s, tried, via_gateway=True)
+        backends = port.route.backends
+        if preferred is not None and preferred not in tried and preferred in backends:
+            backend: Backend | None = preferred  # session affinity
+        else:
+            backend = self._balancer.pick(backends, now_s, tried)
+        if backend is not None and not self._is_allowed(client_ip, backend):
+            allowed = [other for other in backends if self._is_allowed(client_ip, other)]
+            backend = self._balancer.pick(allowed, now_s, tried)
         if backend is None:
             if tried:
                 raise HttpError(502, "no endpoint of the Service responded")
@@ -124,6 +116,12 @@ class Endpoints:
             pool = POOLS[protocol](self.dialer, backend, port.server_name)
             port.pools[backend, protocol] = pool
         return backend, pool
+
+    def _is_allowed(self, client_ip: str, backend: Backend) -> bool:
+        """Return whether NetworkPolicies let a client reach an endpoint through the gateway."""
+        allows = self._network.allows
+        via_gateway = True
+        return allows is None or allows(client_ip, backend, TCP, via_gateway)
 
     def backends(self, ref: ServicePortRef | ExternalRef) -> tuple[Backend, ...]:
         """Return all endpoints."""
@@ -183,10 +181,10 @@ class Endpoints:
     def _create_port(self, ref: ServicePortRef | ExternalRef) -> _PortState:
         """Create the state of a port. An external host has no endpoints until it is resolved."""
         if isinstance(ref, ExternalRef):
-            return _PortState(_NO_ROUTE, Balancer(_NO_ROUTE, self.load, self.outliers, self._rng))
+            return _PortState(_NO_ROUTE)
         service_key = f"{ref.namespace}/{ref.name}"
         route = self._build_route(service_key, ref)
-        port = _PortState(route, Balancer(route, self.load, self.outliers, self._rng))
+        port = _PortState(route)
         # Only a change of a slice removes a port, so a port without slices is not remembered.
         if self._slices.by_index(_SERVICE_INDEX, service_key):
             self._ports[ref] = port
@@ -221,7 +219,6 @@ class Endpoints:
         """Replace the endpoints, and close the pools of those that are gone."""
         removed = set(port.route.backends).difference(route.backends)
         port.route = route
-        port.balancer.swap(route)
         for backend in removed:
             self.outliers.record_success(backend)
             for protocol in POOLS:

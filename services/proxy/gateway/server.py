@@ -23,12 +23,11 @@ from pybernetes.component.metrics import gauge
 from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Load
 from ..core.gateway.client_hello import MalformedHello
 from ..core.gateway.messages import Origin
 from ..core.gateway.model import Port
 from ..core.gateway.routing import Router
-from ..core.outliers import Outliers
+from ..core.load import Load
 from ..core.table import Front
 from ..relay.sockets import Network
 from . import tls
@@ -67,7 +66,6 @@ class GatewayServer:
         network: Network,
         slices: Informer[EndpointSlice],
         load: Load,
-        outliers: Outliers,
         rng: random.Random,
         tasks: asyncio.TaskGroup,
         report: Report,
@@ -78,7 +76,7 @@ class GatewayServer:
         self._connections_max = min(limits.connections_max, descriptors // DESCRIPTOR_SHARE)
         rng = random.Random(rng.random())  # a SystemRandom would cost system calls per request
         self._dialer = Dialer(network, limits, self._spawn, self._connections_max)
-        endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
+        endpoints = Endpoints(network, slices, load, rng, self._dialer)
         self._gateway = Gateway(endpoints, limits, rng)
         # The dialer must not connect back to this server.
         self._dialer.own_addresses = self._gateway.sites

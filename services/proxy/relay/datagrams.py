@@ -12,9 +12,9 @@ from typing import Final
 
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Balancer, Load
+from ..core.balancer import Balancer
 from ..core.failures import Failure
-from ..core.outliers import Outliers
+from ..core.load import Load
 from ..core.table import UDP, Backend
 from ..firewall.conntrack import Conntrack
 from . import packets
@@ -44,7 +44,6 @@ class _Flow:
         "client",
         "client_ip",
         "front",
-        "has_response",
         "is_cut",
         "is_reported",
         "used_s",
@@ -63,7 +62,6 @@ class _Flow:
         self.client_ip = client_ip
         self.backend_sock = backend_sock
         self.backend = backend
-        self.has_response = False
         self.is_cut = False  # by a node fault
         self.is_reported = False
         self.used_s = 0.0
@@ -75,7 +73,7 @@ class Datagrams:
     def __init__(
         self,
         load: Load,
-        outliers: Outliers,
+        failed_backends: set[Backend],
         network: Network = HOST,
         report_failure: Callable[[Failure], None] = lambda failure: None,
     ) -> None:
@@ -85,7 +83,7 @@ class Datagrams:
         self._conntrack = None if network.nftables is None else Conntrack(network.nftables)
         self._loop = asyncio.get_running_loop()
         self._load = load
-        self._outliers = outliers
+        self._failed_backends = failed_backends
         self._balancers_by_front: dict[socket.socket, Balancer] = {}
         self._fronts_on_wire: set[socket.socket] = set()
         self._fixed_client_ips: dict[socket.socket, str] = {}
@@ -177,37 +175,24 @@ class Datagrams:
                 return
             if flow.is_cut:
                 continue
-            self._outliers.record_success(flow.backend)
-            if not flow.has_response:
-                flow.has_response = True
-                self._balancers_by_front[flow.front].record_served(flow.client_ip, flow.backend)
+            self._failed_backends.discard(flow.backend)
             try:
                 flow.front.sendto(data, flow.client)
             except OSError as error:
                 log.debug("response dropped", error=str(error))
 
     def _on_refused(self, flow: _Flow) -> None:
-        """Pass a backend's refusal of a datagram on, or hide it if there is another backend.
-
-        Unless the balancer is strict, the client's next datagram picks a backend again.
-        """
-        now_s = self._loop.time()
-        balancer = self._balancers_by_front[flow.front]
-        self._outliers.record_failure(flow.backend, now_s)
-        is_hidden = balancer.has_alternative(flow.client_ip, now_s, tried=(flow.backend,))
-        if not is_hidden:
-            self._refuse(flow.front, flow.client)
+        """Pass a backend's refusal of a datagram on. The flow stays with that backend."""
+        self._refuse(flow.front, flow.client)
+        route = self._balancers_by_front[flow.front].route
+        if flow.backend in route.backends:
+            self._failed_backends.add(flow.backend)
         if not flow.is_reported:
             flow.is_reported = True
-            self._report_failure(
-                Failure(balancer.route, flow.backend, errno.ECONNREFUSED, is_hidden)
-            )
-        if balancer.is_strict:
-            # uvloop stops watching a socket that has reported an error.
-            self._loop.remove_reader(flow.backend_sock)
-            self._loop.add_reader(flow.backend_sock, self._relay_from_backend, flow)
-        else:
-            self._close_flow(flow)
+            self._report_failure(Failure(route, flow.backend, errno.ECONNREFUSED))
+        # uvloop stops watching a socket that has reported an error.
+        self._loop.remove_reader(flow.backend_sock)
+        self._loop.add_reader(flow.backend_sock, self._relay_from_backend, flow)
 
     def _refuse(self, front: socket.socket, client: Address) -> None:
         """Answer a client as a closed port does, if the wire reaches it."""
@@ -237,7 +222,7 @@ class Datagrams:
         if len(self._flows) >= FLOWS_MAX:
             self._close_flow(next(iter(self._flows.values())))
         try:
-            source_ip = self._network.source_ip(balancer, client_ip)
+            source_ip = self._network.source_ip(balancer.route, client_ip)
             sock = connected_datagram_socket(self._network, backend, source_ip)
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))

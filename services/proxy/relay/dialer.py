@@ -1,19 +1,11 @@
 """Connects to a backend for each client of the TCP relay.
 
-A `Dial` makes one attempt after another, for as long as its balancer offers backends. A strict
-balancer offers one. An attempt ends in one of three ways:
-
-- The backend accepts, and the dial succeeds.
-- The connect fails. The backend is ejected, and the next attempt begins.
-- The backend is silent for CONNECT_TIMEOUT_S while a healthy one is untried, which counts as a
-  failure. Without such an alternative, the attempt goes on. A node fault ejects no backend.
-
-Nothing is read from the client meanwhile, so it does not notice a change of backend.
+A `Dial` makes one attempt, at one backend, as with kube-proxy. The backend accepts, the connect
+fails, or the backend stays silent. The client gets the same outcome, and a failure is reported.
 """
 
 import asyncio
 import errno
-import os
 import socket
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -21,9 +13,8 @@ from typing import Final, Protocol
 from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Load
 from ..core.failures import Failure
-from ..core.outliers import Outliers
+from ..core.load import Load
 from ..core.table import Backend
 from .cuts import set_cut
 from .deadlines import Deadlines
@@ -31,11 +22,11 @@ from .sides import Dial, Side
 from .sockets import Network
 from .streams import Streams
 
-CONNECT_TIMEOUT_S: Final = 1.0
-"""The connect timeout if another healthy backend is available."""
+CHECK_S: Final = 1.0
+"""The interval in which an attempt is checked against the limits below."""
 REPORT_SILENCE_S: Final = 1.5
 """An attempt that lasts longer is reported. Its SYN has been resent by then, after 1 s."""
-CONNECT_TIMEOUT_MAX_S: Final = 10.0
+CONNECT_TIMEOUT_S: Final = 10.0
 """The connect timeout of a client that is accepted already, and so has no timeout of its own.
 
 SYNs are resent after 1, 3 and 7 s, and a backlog can drain meanwhile.
@@ -43,8 +34,8 @@ SYNs are resent after 1, 3 and 7 s, and a backlog can drain meanwhile.
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 """How long a backend's connection waits for its client to complete the handshake."""
 
-TRIES_MAX: Final = 5
-"""Maximum number of backends tried per connection."""
+SYNS_MAX: Final = 7
+"""How often a Linux client sends its SYN before it gives up."""
 
 NO_BACKEND: Final = errno.ENOENT
 """The error of a dial whose client may reach no backend."""
@@ -58,13 +49,15 @@ class Owner(Protocol):
     """What the dialer needs from the engine."""
 
     network: Network
+    load: Load
+    failed_backends: set[Backend]
     report_failure: Callable[[Failure], None]
 
     def watch_events(self, side: Side) -> None:
         """Start to dispatch the events of a socket."""
 
     def on_dial_failed(self, dial: Dial, error_number: int) -> None:
-        """Pass the error of the last attempt on to the client."""
+        """Pass the error of a dial on to the client."""
 
     def call_later(self, delay_s: float, work: Callable[[], None]) -> asyncio.TimerHandle:
         """Schedule work that may close sides."""
@@ -73,33 +66,23 @@ class Owner(Protocol):
 class Dialer:
     """Runs the attempts of all dials."""
 
-    def __init__(
-        self, owner: Owner, streams: Streams, load: Load, outliers: Outliers, timeout_s: float
-    ) -> None:
+    def __init__(self, owner: Owner, streams: Streams, check_s: float) -> None:
         self._loop = asyncio.get_running_loop()
         self._owner = owner
         self._streams = streams
-        self._load = load
-        self._outliers = outliers
-        self._deadlines = Deadlines(timeout_s, self._on_deadline, owner.call_later)
+        self._deadlines = Deadlines(check_s, self._on_deadline, owner.call_later)
 
-    def connect(self, dial: Dial, last_error: int = NO_BACKEND) -> None:
-        """Begin the next attempt, or fail with `last_error` if no backend is left."""
-        assert dial.backend_side is None, "the previous attempt still runs"
+    def connect(self, dial: Dial) -> None:
+        """Begin a dial's attempt."""
+        assert dial.backend_side is None, "the attempt runs already"
         network = self._owner.network
         now_s = self._loop.time()
-        backend = None
-        if len(dial.tried) < TRIES_MAX:
-            backend = network.pick(dial.balancer, dial.client_ip, now_s, dial.tried)
-            if backend is None:  # as a last resort, retry a backend that was only slow
-                backend = dial.timed_out
-                dial.timed_out = None
+        backend = self._pick(dial, now_s)
         if backend is None:
-            self._fail(dial, last_error)
+            self._owner.on_dial_failed(dial, NO_BACKEND)
             return
-        dial.tried += (backend,)
         try:
-            source_ip = network.source_ip(dial.balancer, dial.client_ip)
+            source_ip = network.source_ip(dial.route, dial.client_ip)
             sock = network.socket_to(backend.address, source_ip, socket.SOCK_STREAM)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Delay the handshake's final ACK until the sides are paired, to piggyback it on the
@@ -107,7 +90,7 @@ class Dialer:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
         except OSError as error:
             log.error("cannot connect", error=str(error), sockets=len(self._streams.sides))
-            self._fail(dial, error.errno or errno.EIO)
+            self._owner.on_dial_failed(dial, error.errno or errno.EIO)
             return
         side = Side(sock, sock.fileno(), network.is_on_wire(backend.address))
         side.backend = backend
@@ -115,14 +98,14 @@ class Dialer:
         if (judge := network.judge) is not None:
             if judge.is_path_cut(dial.client_ip, dial.route.front, backend):
                 set_cut(side, True)  # so the backend is silent
-                dial.record_cut()
+                dial.was_cut = True
             else:
                 judge.let_through(sock, dial.client_ip, dial.route.front, backend)
         dial.backend_side = side
         dial.started_s = now_s
         dial.served_count = dial.balancer.served_count
         self._streams.add(side)
-        self._load.opened(backend)
+        self._owner.load.opened(backend)
         error_number = sock.connect_ex(backend)
         if error_number not in (0, errno.EINPROGRESS):
             self.on_connect_failed(dial, error_number)
@@ -130,63 +113,53 @@ class Dialer:
         self._owner.watch_events(side)
         self._deadlines.add(side)
 
+    def _pick(self, dial: Dial, now_s: float) -> Backend | None:
+        """Return a dial's backend; None if the client's SYN would be dropped or refused.
+
+        If a NetworkPolicy denies the chosen backend, the client resends its SYN, which gets another
+        choice. A client that is accepted already resends nothing, so it gets all choices at once.
+        """
+        for _ in range(1 if dial.client is None else SYNS_MAX):
+            if backend := self._owner.network.pick(dial.balancer, dial.client_ip, now_s):
+                return backend
+        return None
+
     def on_connected(self, dial: Dial) -> None:
-        """Record that the backend of the current attempt has accepted."""
-        backend = dial.tried[-1]
+        """Record that the backend has accepted."""
+        backend = _backend_of(dial)
         dial.is_connected = True
-        dial.balancer.record_served(dial.client_ip, backend)
+        dial.balancer.record_served(backend)
         if dial.client is None:
             dial.connected_s = self._loop.time()
-        if not self._outliers and not dial.first_error:  # the usual case: nothing is failing
-            return
-        self._outliers.record_success(backend)
-        if dial.first_error:
-            # A backend that accepts as the last resort was only slow.
-            if backend != dial.tried[0]:
-                self._report(dial, dial.tried[0], dial.first_error, is_hidden=True)
-        elif avoided := dial.balancer.avoided_backend(dial.client_ip, self._loop.time()):
-            self._report(dial, avoided, 0, is_hidden=True)
+        self._owner.failed_backends.discard(backend)
 
     def on_connect_failed(self, dial: Dial, error_number: int) -> None:
-        """Give up on the backend of the current attempt, and try the next."""
-        backend = dial.tried[-1]
-        assert dial.backend_side is not None
-        is_cut = dial.backend_side.is_cut
+        """End a dial whose backend has not accepted, and pass the error on to the client."""
+        if error_number not in _LOCAL_ERRNOS:
+            self._report(dial, error_number)
         self.cancel(dial)
-        # The destinations of the egress relay are not Services' backends. Nothing would ever
-        # remove them from the outliers.
-        if error_number not in _LOCAL_ERRNOS and dial.route.service:
-            if not is_cut:  # other clients may well reach the backend
-                self._outliers.record_failure(backend, self._loop.time())
-            if len(dial.tried) == 1 and not _is_merely_busy(dial, error_number):
-                dial.first_error = error_number
-        log.debug(
-            "backend refused",
-            backend=f"{backend.address}:{backend.port}",
-            error=os.strerror(error_number),
-        )
-        self.connect(dial, error_number)
+        self._owner.on_dial_failed(dial, error_number)
 
     def cancel(self, dial: Dial) -> None:
-        """End the current attempt. A backend that has accepted already sees a reset."""
+        """End a dial's attempt. A backend that has accepted already sees a reset."""
         if (side := dial.backend_side) is not None:
             dial.backend_side = None
             side.dial = None
             self._streams.reset(side)
 
-    def _fail(self, dial: Dial, error_number: int) -> None:
-        if dial.first_error:
-            self._report(dial, dial.tried[0], dial.first_error, is_hidden=False)
-        self._owner.on_dial_failed(dial, error_number)
-
-    def _report(self, dial: Dial, backend: Backend, error_number: int, *, is_hidden: bool) -> None:
-        if not dial.is_reported:
-            dial.is_reported = True
-            failure = Failure(dial.route, backend, error_number, is_hidden, is_cut=dial.was_cut)
-            self._owner.report_failure(failure)
+    def _report(self, dial: Dial, error_number: int) -> None:
+        """Report the failure of a dial's backend, but only once."""
+        # The destinations of the egress relay are not Services' backends.
+        if dial.is_reported or not dial.route.service or _is_merely_busy(dial, error_number):
+            return
+        dial.is_reported = True
+        backend = _backend_of(dial)
+        if not dial.was_cut and backend in dial.balancer.route.backends:
+            self._owner.failed_backends.add(backend)
+        self._owner.report_failure(Failure(dial.route, backend, error_number, is_cut=dial.was_cut))
 
     def _on_deadline(self, side: Side) -> None:
-        """Look at an attempt that began, or was last looked at, a timeout ago."""
+        """Look at an attempt that began, or was last looked at, an interval ago."""
         if side.dial is not None:
             self._check_attempt(side.dial, self._loop.time())
         if side.dial is not None:  # the attempt goes on
@@ -196,25 +169,22 @@ class Dialer:
         """End an attempt that has waited too long for its backend or its client."""
         assert dial.backend_side is not None
         waited_s = now_s - dial.started_s
-        is_overdue = waited_s >= CONNECT_TIMEOUT_MAX_S and not dial.backend_side.is_cut
+        is_overdue = waited_s >= CONNECT_TIMEOUT_S and not dial.backend_side.is_cut
         if dial.is_connected:
             if now_s - dial.connected_s >= HANDSHAKE_TIMEOUT_S:  # the client is gone, or forged
                 self.cancel(dial)
                 self._owner.on_dial_failed(dial, errno.ETIMEDOUT)
-        elif self._should_try_another(dial, now_s):
-            dial.timed_out = dial.tried[-1]
-            self.on_connect_failed(dial, errno.ETIMEDOUT)
         elif dial.client is not None and is_overdue:
             self.on_connect_failed(dial, errno.ETIMEDOUT)
-        elif waited_s >= REPORT_SILENCE_S and not _is_merely_busy(dial, errno.ETIMEDOUT):
-            self._report(dial, dial.tried[0], dial.first_error or errno.ETIMEDOUT, is_hidden=False)
+        elif waited_s >= REPORT_SILENCE_S:
+            self._report(dial, errno.ETIMEDOUT)
 
-    def _should_try_another(self, dial: Dial, now_s: float) -> bool:
-        """Return whether to give up on a silent backend."""
-        if len(dial.tried) >= TRIES_MAX and dial.client is not None:
-            return False  # the client would be reset; a held SYN is resent, and begins a new dial
-        excluded = self._owner.network.excluded(dial.client_ip, dial.tried)
-        return dial.balancer.has_alternative(dial.client_ip, now_s, excluded)
+
+def _backend_of(dial: Dial) -> Backend:
+    """Return the backend of a dial whose attempt runs."""
+    assert dial.backend_side is not None
+    assert dial.backend_side.backend is not None
+    return dial.backend_side.backend
 
 
 def _is_merely_busy(dial: Dial, error_number: int) -> bool:
@@ -222,5 +192,5 @@ def _is_merely_busy(dial: Dial, error_number: int) -> bool:
 
     Its backlog was full for a moment. On Kubernetes, that delays a connection, but fails none.
     """
-    has_served = dial.balancer.has_served_since(dial.tried[-1], dial.served_count)
+    has_served = dial.balancer.has_served_since(_backend_of(dial), dial.served_count)
     return error_number == errno.ETIMEDOUT and has_served

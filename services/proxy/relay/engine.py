@@ -12,7 +12,7 @@ The aim is that neither end notices the relay. A connection passes through four 
 
 The first and the last need the network's `Wire`.
 
-Differs: without it, the kernel completes the client's handshake first, so a refusal by every
+Differs: without it, the kernel completes the client's handshake first, so a refusal by the
 backend reaches the client as a reset. The kernel also answers keepalive probes.
 """
 
@@ -25,14 +25,14 @@ from contextlib import suppress
 from pybernetes.linux.descriptors import EXHAUSTION_ERRNOS
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Balancer, Load
+from ..core.balancer import Balancer
 from ..core.failures import Failure
-from ..core.outliers import Outliers
+from ..core.load import Load
 from ..core.table import Backend
 from . import syn_filters
 from .cuts import Judge, set_cut
 from .deadlines import Deadlines
-from .dialer import CONNECT_TIMEOUT_S, Dialer
+from .dialer import CHECK_S, Dialer
 from .handshakes import Handshakes
 from .sides import BalancerOf, Dial, Listener, Side
 from .silences import Silences
@@ -59,29 +59,26 @@ log = get_logger("engine")
 class Engine:
     """The TCP relay. `run` is its task; `open` and `close` add and remove listening sockets."""
 
-    def __init__(
-        self,
-        load: Load,
-        outliers: Outliers,
-        *,
-        connect_timeout_s: float = CONNECT_TIMEOUT_S,
-        network: Network = HOST,
-    ) -> None:
+    def __init__(self, *, check_s: float = CHECK_S, network: Network = HOST) -> None:
         self.network = network
+        self.load = Load()
+        """The open connections of each backend, to which UDP and the gateway add theirs."""
+        self.failed_backends: set[Backend] = set()
+        """The backends that have failed their last client. They are shown, but not avoided."""
         self.report_failure: Callable[[Failure], None] = lambda failure: None
-        """A hook that is called for each connection that fails, or would on Kubernetes."""
+        """A hook that is called for each connection that fails."""
         self._loop = asyncio.get_running_loop()
         self._epoll = select.epoll()
         self._listeners: dict[int, Listener] = {}
-        self._streams = Streams(load)
+        self._streams = Streams(self.load)
         self._sides = self._streams.sides
-        self._dialer = Dialer(self, self._streams, load, outliers, connect_timeout_s)
-        # Most connections are over within a connect timeout, and need no watching.
-        self._new_connections = Deadlines(connect_timeout_s, self._watch_ends, self.call_later)
+        self._dialer = Dialer(self, self._streams, check_s)
+        # Most connections are over before their first check, and need no watching.
+        self._new_connections = Deadlines(check_s, self._watch_ends, self.call_later)
         self._handshakes: Handshakes | None = None
         self.silences: Silences | None = None
         if network.wire is not None:
-            self._handshakes = Handshakes(network, self._dialer, self.call_later)
+            self._handshakes = Handshakes(network, self._dialer)
             self.silences = Silences(network.wire, self._streams, self.call_later)
             self._epoll.register(network.wire.fileno(), IN)
         self._next_turn: asyncio.Handle | None = None
@@ -185,8 +182,6 @@ class Engine:
 
     def review_cuts(self, judge: Judge | None) -> None:
         """Cut the open connections that `judge` calls cut, and heal the others."""
-        if self._handshakes is not None and judge is not None:
-            self._handshakes.end_exemptions()
         for side in self.sides():
             if side.backend is not None:  # a client's side follows its backend's
                 self._review_cut(side, side.backend, judge)
@@ -208,7 +203,7 @@ class Engine:
         """Cut or heal an attempt to connect, or both sides of an open connection."""
         if backend_side.dial is not None:
             backend_side.dial.started_s = self._loop.time()  # its timeout does not count a fault
-            backend_side.dial.record_cut()
+            backend_side.dial.was_cut = True
             set_cut(backend_side, is_cut)
             return
         assert backend_side.peer is not None
@@ -371,7 +366,7 @@ class Engine:
             self._epoll.modify(backend_side.fd, STREAM_EVENTS)  # reports them again
 
     def on_dial_failed(self, dial: Dial, error_number: int) -> None:
-        """Pass the error of a dial's last attempt on to the client."""
+        """Pass the error of a dial on to the client."""
         if dial.client is not None:
             self._streams.reset(dial.client)
         if self._handshakes is not None:

@@ -9,9 +9,7 @@ The kernel would complete the handshake as soon as the SYN reaches a listener. S
    The kernel completes the handshake, and the accepted socket is paired with the backend's.
    Otherwise the client gets what the backend has answered: a reset, an ICMP error, or nothing.
 
-Holding costs CPU time. So on a default cluster, a listener is *exempt* while backends accept more
-than BUSY_COUNT of its connections per second, and until a dial fails. A client that is accepted
-without a held SYN sees a failed dial as a reset.
+A client that is accepted without a held SYN, as in a handover, sees a failed dial as a reset.
 """
 
 import errno
@@ -20,7 +18,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from . import packets, syn_filters
-from .deadlines import CallLater
 from .dialer import NO_BACKEND, Dialer
 from .packets import Address, Syn
 from .sides import Dial, Listener
@@ -29,11 +26,6 @@ from .sockets import Network
 HELD_MAX: Final = 4_096
 """The most SYNs that are held. One more drops the oldest, whose client will resend it."""
 SYNS_PER_TURN: Final = 64
-BUSY_COUNT: Final = 200
-REVIEW_S: Final = 1.0
-"""The interval in which a listener's connections are counted."""
-EXEMPT_MAX: Final = 32
-"""The most exempt listeners; each lengthens the filter that every SYN of the host passes."""
 
 _ICMP_CODES: Final = {
     errno.ENETUNREACH: packets.NETWORK_UNREACHABLE,
@@ -44,7 +36,7 @@ _ICMP_CODES: Final = {
 class Handshakes:
     """The held SYNs, and the listeners that hold them."""
 
-    def __init__(self, network: Network, dialer: Dialer, call_later: CallLater) -> None:
+    def __init__(self, network: Network, dialer: Dialer) -> None:
         wire = network.wire
         assert wire is not None
         self.are_listeners_shared = False
@@ -54,12 +46,8 @@ class Handshakes:
         self._network = network
         self._wire = wire
         self._dialer = dialer
-        self._call_later = call_later
         self._listeners: dict[Address, Listener] = {}
         self._listener_counts: Counter[int] = Counter()  # by port
-        self._exempt: dict[Address, Listener] = {}
-        self._counted: set[Listener] = set()  # those whose `accepted_count` is not 0
-        self._is_review_scheduled = False
         self._dials: dict[tuple[Listener, Address], Dial] = {}  # by client, the oldest first
 
     def add(self, listener: Listener) -> None:
@@ -80,8 +68,6 @@ class Handshakes:
         _, port = listener.address
         del self._listeners[listener.address]
         self._listener_counts[port] -= 1
-        if self._exempt.pop(listener.address, None) is not None:
-            self._update_copies()
         if not self._listener_counts[port]:
             del self._listener_counts[port]
             self._update_copies(is_for_one_port=True)
@@ -92,7 +78,6 @@ class Handshakes:
         The other proxy might accept the connection for which this one has dialed.
         """
         self.are_listeners_shared = are_shared
-        self._exempt.clear()
         if are_shared:
             for listener in self._listeners.values():
                 syn_filters.accept_all_syns(listener.sock)
@@ -104,11 +89,6 @@ class Handshakes:
             self._update_copies()
             for listener in self._listeners.values():
                 syn_filters.drop_new_syns(listener.sock)
-
-    def end_exemptions(self) -> None:
-        """Hold the SYNs of all listeners. A node fault needs that, to ignore those that it cuts."""
-        for listener in list(self._exempt.values()):
-            self._end_exemption(listener)
 
     # -- one connection
 
@@ -132,33 +112,23 @@ class Handshakes:
 
     def holds(self, listener: Listener) -> bool:
         """Return whether a listener's SYNs are held now."""
-        is_exempt = self.are_listeners_shared or listener.address in self._exempt
-        return listener.address is not None and not is_exempt
+        return listener.address is not None and not self.are_listeners_shared
 
     def on_connected(self, dial: Dial) -> None:
         """Let the client in, now that a backend has accepted."""
         if dial.client is None:
             assert dial.syn is not None
             self._wire.release(dial.syn)
-        listener = dial.listener
-        listener.accepted_count += 1
-        if listener.accepted_count == 1:
-            self._count(listener)
-        elif listener.accepted_count == BUSY_COUNT and not dial.balancer.is_strict:
-            self._start_exemption(listener)
 
     def on_failed(self, dial: Dial, error_number: int) -> None:
         """Answer a held SYN as its backend has."""
-        dial.listener.accepted_count = 0
         if dial.client is not None:
-            self._end_exemption(dial.listener)
             return
         syn = dial.syn
         assert syn is not None
         del self._dials[dial.listener, syn.client]
-        # Differs: unless the balancer is strict, a client that may reach no backend is refused.
-        would_drop = dial.balancer.is_strict and dial.balancer.route.has_endpoints
-        is_dropped = error_number == NO_BACKEND and would_drop
+        # kube-proxy refuses a client only if the Service has no endpoint at all.
+        is_dropped = error_number == NO_BACKEND and dial.balancer.route.has_endpoints
         if (code := _ICMP_CODES.get(error_number)) is not None:
             self._wire.send(packets.syn_unreachable(syn, code), dial.client_ip)
         elif error_number != errno.ETIMEDOUT and not is_dropped:
@@ -191,54 +161,9 @@ class Handshakes:
         self._dials[listener, syn.client] = dial
         self._dialer.connect(dial)
 
-    # -- exemptions
-    #
-    # The two filters cannot change at the same instant. In between, a SYN is both accepted and
-    # copied, rather than lost. Its copy is read before the next accept, which so finds its dial.
-
-    def _start_exemption(self, listener: Listener) -> None:
-        address = listener.address
-        if address is None or self._listeners.get(address) is not listener:
-            return
-        if self.are_listeners_shared or address in self._exempt or len(self._exempt) >= EXEMPT_MAX:
-            return
-        if self._network.judge is not None:
-            return
-        self._exempt[address] = listener
-        syn_filters.accept_all_syns(listener.sock)
-        self._update_copies()
-        self.read_syns()
-
-    def _end_exemption(self, listener: Listener) -> None:
-        if listener.address is not None and self._exempt.get(listener.address) is listener:
-            del self._exempt[listener.address]
-            self._update_copies()
-            syn_filters.drop_new_syns(listener.sock)
-
-    def _count(self, listener: Listener) -> None:
-        self._counted.add(listener)
-        self._schedule_review()
-
-    def _schedule_review(self) -> None:
-        if not self._is_review_scheduled:
-            self._is_review_scheduled = True
-            self._call_later(REVIEW_S, self._review)
-
-    def _review(self) -> None:
-        """End the exemptions of listeners that are no longer busy, and start a new count."""
-        self._is_review_scheduled = False
-        for listener in list(self._exempt.values()):
-            if listener.accepted_count < BUSY_COUNT:
-                self._end_exemption(listener)
-        for listener in self._counted:
-            listener.accepted_count = 0
-        self._counted.clear()
-        if self._exempt:
-            self._schedule_review()
-
     def _update_copies(self, *, is_for_one_port: bool = False) -> None:
         """Make the wire copy the SYNs that the listeners drop."""
         ports = () if self.are_listeners_shared else self._listener_counts
         if is_for_one_port and len(ports) > syn_filters.PORTS_MAX + 1:
             return  # the SYNs to all ports are copied, before and after this change
-        self._wire.copy_syns(ports, self._exempt)
+        self._wire.copy_syns(ports)

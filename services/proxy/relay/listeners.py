@@ -18,9 +18,7 @@ from weakref import WeakValueDictionary
 
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Affinities, Balancer, Load
-from ..core.failures import Failure
-from ..core.outliers import Outliers
+from ..core.balancer import Affinities, Balancer
 from ..core.table import UDP, Backend, Front, Origin, Route
 from ..network.port_rules import PortRules
 from .cuts import Judge
@@ -47,14 +45,9 @@ class Listeners:
     def __init__(
         self,
         engine: Engine,
-        load: Load,
-        outliers: Outliers,
         rng: random.Random,
         report: Report,
         rules: PortRules | None = None,
-        *,
-        is_strict: bool = False,
-        report_failure: Callable[[Failure], None] = lambda failure: None,
     ) -> None:
         """Without `rules`, which intercept traffic, only this machine's addresses are served."""
         self.routes: dict[Front, Route] = {}
@@ -63,14 +56,11 @@ class Listeners:
         """A hook that `apply` calls with the frontends whose routes have changed."""
         self.on_release: Callable[[Front], None] = lambda front: None
         """A hook that is called with each frontend that leaves the table."""
-        self.on_departure: Callable[[Balancer, Route, Backend], None] = lambda *departure: None
-        """A hook that is called with each backend that leaves a route in use, and the old route."""
-        self._is_strict = is_strict
         self._loop = asyncio.get_running_loop()
         self._engine = engine
-        self._datagrams = Datagrams(load, outliers, engine.network, report_failure)
-        self._load = load
-        self._outliers = outliers
+        self._datagrams = Datagrams(
+            engine.load, engine.failed_backends, engine.network, engine.report_failure
+        )
         self._rng = rng
         self._report_bind_error = report
         self._port_rules = rules
@@ -121,11 +111,12 @@ class Listeners:
             if route is None or not self._needs_listener(route):
                 continue
             if front in self._balancers:
-                self._swap_route(self._balancers[front], route)
+                self._balancers[front].swap(route)
             else:
                 self._balancers[front] = self._new_balancer(route)
                 self._open_front(front)
-        self._outliers.retain(self._route_counts)
+        failed = self._engine.failed_backends
+        failed -= {backend for backend in failed if not self._route_counts[backend]}
         self._remove_unused_rules()
         self._retry_later()
         if changes:
@@ -174,13 +165,13 @@ class Listeners:
             self._retry_timer.cancel()
 
     def _needs_listener(self, route: Route) -> bool:
-        """A strict proxy also listens without backends, if the kernel is unlike kube-proxy then.
+        """The proxy also listens without backends, if the kernel is unlike kube-proxy then.
 
         The kernel would refuse what a traffic policy drops, and route an external IP to its owner.
         """
         if route.needs_listener:
             return True
-        if not self._is_strict or self._engine.network.wire is None:
+        if self._engine.network.wire is None:
             return False
         may_be_intercepted = route.origin is Origin.EXTERNAL and self._port_rules is not None
         return route.has_only_remote_endpoints or may_be_intercepted
@@ -198,21 +189,7 @@ class Listeners:
 
     def _new_balancer(self, route: Route) -> Balancer:
         service_port = (route.service, route.pod_uid, route.port_name, route.front.protocol)
-        return Balancer(
-            route,
-            self._load,
-            self._outliers,
-            self._rng,
-            is_strict=self._is_strict,
-            affinities=self._affinities.setdefault(service_port, Affinities()),
-        )
-
-    def _swap_route(self, balancer: Balancer, route: Route) -> None:
-        old_route = balancer.route
-        balancer.swap(route)
-        if balancer.served_count and route.front.protocol != UDP and not self._is_strict:
-            for backend in set(old_route.backends).difference(route.backends):
-                self.on_departure(balancer, old_route, backend)
+        return Balancer(route, self._rng, self._affinities.setdefault(service_port, Affinities()))
 
     def _record_route(self, front: Front, route: Route | None) -> None:
         """Record a frontend's new route, or its removal, without touching its sockets."""

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Collection, Iterator
 
 from . import syn_filters
-from .packets import Address, Syn
+from .packets import Syn
 from .wire import CreateAnySocket, Wire, host_socket, open_raw_sockets, read_syns
 
 
@@ -20,7 +20,6 @@ class NodeWires(Wire):
         self._copies_by_node: dict[str, socket.socket] = {}
         self._copies_by_fd: dict[int, socket.socket] = {}
         self._node_ports: Collection[int] = ()
-        self._exempt: Collection[Address] = ()
         super().__init__(create)
         self._epoll = select.epoll()
         self._watch(self.copies)
@@ -28,7 +27,7 @@ class NodeWires(Wire):
     def add_node(self, node_ip: str, create: CreateAnySocket) -> None:
         """Cover a node's network. Raises OSError."""
         copies, sender = open_raw_sockets(create)
-        syn_filters.copy_new_syns(copies, self._node_ports, self._exempt)
+        syn_filters.copy_new_syns(copies, self._node_ports)
         self._copies_by_node[node_ip] = copies
         self._senders_by_node[node_ip] = sender
         self._watch(copies)
@@ -51,17 +50,16 @@ class NodeWires(Wire):
     def fileno(self) -> int:
         return self._epoll.fileno()
 
-    def copy_syns(self, ports: Collection[int], exempt: Collection[Address]) -> None:
-        super().copy_syns(ports, exempt)
+    def copy_syns(self, ports: Collection[int]) -> None:
+        super().copy_syns(ports)
         # A node's network sees only that node's SYNs. Copying them all spares a new filter for
         # each node whenever a port comes or goes.
         node_ports = syn_filters.ALL_PORTS if ports else ()
-        if (node_ports, tuple(exempt)) == (self._node_ports, self._exempt):
+        if node_ports == self._node_ports:
             return
         self._node_ports = node_ports
-        self._exempt = tuple(exempt)
         for copies in self._copies_by_node.values():
-            syn_filters.copy_new_syns(copies, self._node_ports, self._exempt)
+            syn_filters.copy_new_syns(copies, self._node_ports)
 
     def syns(self, count_max: int) -> Iterator[Syn]:
         for fd, _ in self._epoll.poll(0):

@@ -24,8 +24,7 @@ from pybernetes.logs import get_logger
 
 from ..config import Config
 from ..core import firewall, nft
-from ..core.balancer import Balancer, Load
-from ..core.outliers import Outliers
+from ..core.balancer import Balancer
 from ..core.table import LOOPBACK, UDP, Backend, Front, Inconsistent, Route
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import NETLINK_NETFILTER, Nftables
@@ -104,15 +103,14 @@ class BothNetworks(Network):
 
     def relay_egress(self, engine: Engine, listeners: Listeners, config: Config) -> None:
         """Relay the connections that leave the pod network; log an error if the kernel cannot."""
-        dns_address = self._rootless.outside_dns_address if config.strict else config.dns_address
+        dns_address = self._rootless.outside_dns_address
         dns = Backend(dns_address, config.dns_port) if config.dns_address else None
         try:
             place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)
-            balancer_of = partial(self._egress_balancer, listeners, is_strict=config.strict)
+            balancer_of = partial(self._egress_balancer, listeners)
             engine.open_transparent(engine.listen(place), balancer_of, place)
             self.nftables.commit(_dnat_table(self._rootless, dns))
-            if config.strict:
-                self.nftables.commit(firewall.no_ping_chain(TABLE, self._rootless.services))
+            self.nftables.commit(firewall.no_ping_chain(TABLE, self._rootless.services))
             # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
             if is_bridge_filtered():
                 self.nftables.commit(
@@ -133,7 +131,7 @@ class BothNetworks(Network):
             log.warning("half-closed connections expire after a minute", error=str(error))
 
     def _egress_balancer(
-        self, listeners: Listeners, client: socket.socket | Syn, *, is_strict: bool
+        self, listeners: Listeners, client: socket.socket | Syn
     ) -> Balancer | None:
         """Return a balancer that leads to the address that a pod has connected to, before DNAT."""
         try:
@@ -147,7 +145,7 @@ class BothNetworks(Network):
             return None
         # Our own listener on the host, such as a NodePort's, could not hold the SYN. So skip it.
         own_balancer = listeners.balancer_of(Front(*address))
-        return own_balancer or Balancer(route, Load(), Outliers(), _RNG, is_strict=is_strict)
+        return own_balancer or Balancer(route, _RNG)
 
 
 def _is_on_bridge(rootless: RootlessNetwork, address: str) -> bool:

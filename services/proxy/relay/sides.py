@@ -23,8 +23,6 @@ class Listener(Struct, eq=False):
     """The destination of its clients' packets; None if the `Wire` does not see them."""
     fixed_client_ip: str = ""
     """See `Place.fixed_client_ip`."""
-    accepted_count: int = 0
-    """The connections that backends have accepted since `Handshakes` last reset this number."""
 
 
 class Doubt(Struct):
@@ -71,7 +69,7 @@ class Side(Struct, eq=False):
 
 
 class Dial(Struct, eq=False):
-    """The search for a backend that accepts one client's connection."""
+    """The attempt to connect one client to a backend."""
 
     listener: Listener
     balancer: Balancer
@@ -79,19 +77,11 @@ class Dial(Struct, eq=False):
     client_ip: str
     client: Side | None = None  # None while the client's SYN is held
     syn: Syn | None = None
-    backend_side: Side | None = None  # the current attempt
-    started_s: float = 0.0  # when that attempt began
+    backend_side: Side | None = None  # None once the dial has ended
+    started_s: float = 0.0  # when the attempt began
     served_count: int = 0  # the balancer's count at that time
     is_connected: bool = False  # the backend has accepted
     connected_s: float = 0.0  # when it did, if the SYN was held
     has_early_events: bool = False  # it has sent something before the client was accepted
-    tried: tuple[Backend, ...] = ()
-    timed_out: Backend | None = None  # a backend whose connect timed out: the last resort
-    first_error: int = 0  # the errno of the first attempt, if that has failed
     is_reported: bool = False
-    was_cut: bool = False  # a node fault has silenced the first attempt
-
-    def record_cut(self) -> None:
-        """Note that a node fault silences the current attempt. Only the first one is reported."""
-        if len(self.tried) == 1:
-            self.was_cut = True
+    was_cut: bool = False  # a node fault has silenced the attempt

@@ -6,9 +6,9 @@ cluster. It may belong in another network namespace (`rootless.BothNetworks`), n
 """
 
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from ipaddress import IPv4Address, IPv4Network
-from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from pybernetes.linux import high_ports
 from pybernetes.linux.sockets import IP_FREEBIND
@@ -65,27 +65,6 @@ class Place(NamedTuple):
         return Key(int(kind), address, self.port, self.create is host_socket)
 
 
-class Chooser(Protocol):
-    """Picks the backend for a connection."""
-
-    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return a backend that is not in `tried`, or None to refuse the connection."""
-        ...
-
-
-class _Excluded(frozenset[Backend]):
-    """The set of tried backends, which also contains every backend that policy denies.
-
-    A `Chooser` skips the backends that are `in` this set, so the policy is evaluated only for those
-    that it considers.
-    """
-
-    allows: Callable[[Backend], bool]
-
-    def __contains__(self, backend: object) -> bool:
-        return super().__contains__(backend) or not self.allows(cast("Backend", backend))
-
-
 class _Steering(Protocol):
     """Listens for Service addresses with eBPF, not by binding their ports; see `steering.py`."""
 
@@ -123,38 +102,14 @@ class Network:
         """
 
     def pick(
-        self,
-        chooser: Chooser,
-        client_ip: str,
-        now_s: float,
-        tried: Collection[Backend] = (),
-        protocol: str = TCP,
-        *,
-        via_gateway: bool = False,
+        self, balancer: Balancer, client_ip: str, now_s: float, protocol: str = TCP
     ) -> Backend | None:
-        """Pick among the backends that NetworkPolicies allow the client to reach."""
-        backend = chooser.pick(client_ip, now_s, tried)
-        allows = self.allows
-        if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
+        """Return a client's backend; None if it has none, or a NetworkPolicy denies the choice."""
+        backend = balancer.pick(client_ip, now_s)
+        if backend is None or self.allows is None:
             return backend
-        excluded = self.excluded(client_ip, (*tried, backend), protocol, via_gateway=via_gateway)
-        return chooser.pick(client_ip, now_s, excluded)
-
-    def excluded(
-        self,
-        client_ip: str,
-        tried: Collection[Backend],
-        protocol: str = TCP,
-        *,
-        via_gateway: bool = False,
-    ) -> Collection[Backend]:
-        """Return the tried backends, together with those that NetworkPolicies deny the client."""
-        allows = self.allows
-        if allows is None:
-            return tried
-        excluded = _Excluded(tried)
-        excluded.allows = lambda candidate: allows(client_ip, candidate, protocol, via_gateway)
-        return excluded
+        via_gateway = False
+        return backend if self.allows(client_ip, backend, protocol, via_gateway) else None
 
     def open_wire(self) -> Wire:
         """Return a new `Wire` for the pod network. Raises OSError."""
@@ -170,11 +125,11 @@ class Network:
         is_node_ip = self.nodes is not None and self.nodes.networks.is_node_ip(address)
         return is_node_ip or is_local_address(address)
 
-    def source_ip(self, balancer: Balancer, client_ip: str) -> str:
+    def source_ip(self, route: Route, client_ip: str) -> str:
         """Return the address that a client's backend should see; "" for the host's own."""
-        if not balancer.masquerades:
+        if not route.is_masqueraded:
             return client_ip
-        front_ip = balancer.route.front.address
+        front_ip = route.front.address
         has_own_network = self.nodes is not None and self.nodes.creator(front_ip) is not None
         return front_ip if has_own_network else ""
 

@@ -23,7 +23,7 @@ from mmap import mmap
 
 from pybernetes.logs import get_logger
 
-from ..core.balancer import Load
+from ..core.load import Load
 from .pipes import PIPE_BYTES, Pipes
 from .sides import Side
 

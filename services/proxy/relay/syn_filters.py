@@ -9,11 +9,10 @@ from contextlib import suppress
 from typing import Final
 
 from pybernetes.linux import classic_bpf
-from pybernetes.linux.classic_bpf import JUMP_IF_EQUAL, LOAD_WORD, RETURN, instruction
+from pybernetes.linux.classic_bpf import JUMP_IF_EQUAL, RETURN, instruction
 
 from ..core.firewall import RELEASED, URGENT_POINTER_OFFSET
 from . import packets
-from .packets import Address
 
 PORTS_MAX: Final = 128
 """With more ports, the SYNs to all ports are copied: older kernels allow a filter only 20 KiB."""
@@ -47,14 +46,10 @@ def accept_all_syns(listener: socket.socket) -> None:
         listener.setsockopt(socket.SOL_SOCKET, _SO_DETACH_FILTER, 0)
 
 
-def copy_new_syns(raw: socket.socket, ports: Collection[int], exempt: Collection[Address]) -> None:
-    """Make a raw socket receive only unreleased SYNs to these ports, but not to `exempt`."""
+def copy_new_syns(raw: socket.socket, ports: Collection[int]) -> None:
+    """Make a raw socket receive only unreleased SYNs to these ports."""
     load_port = instruction(_LOAD_HALF + _INDEXED, packets.DESTINATION_PORT_OFFSET)
     program = [instruction(_FIND_TCP_HEADER, 0), *_unless_new_syn(_DROP, _INDEXED)]
-    for address, port in exempt:
-        program.append(instruction(LOAD_WORD, packets.DESTINATION_OFFSET))
-        drop_port = [load_port, *_if_equal(port, [_DROP])]
-        program += _if_equal(int.from_bytes(socket.inet_aton(address)), drop_port)
     if len(ports) > PORTS_MAX:
         program.append(_KEEP_HEADERS)
     else:

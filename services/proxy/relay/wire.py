@@ -64,7 +64,7 @@ class Wire:
         with ExitStack() as cleanup:
             self.copies, self._sender = map(cleanup.enter_context, open_raw_sockets(create))
             self._hold_one_connection()
-            syn_filters.copy_new_syns(self.copies, ports=(), exempt=())
+            syn_filters.copy_new_syns(self.copies, ports=())
             cleanup.pop_all()
 
     def close(self) -> None:
@@ -76,9 +76,9 @@ class Wire:
         """Return the descriptor that is readable while `syns` has any."""
         return self.copies.fileno()
 
-    def copy_syns(self, ports: Collection[int], exempt: Collection[Address]) -> None:
-        """From now on, copy the new SYNs to these ports, except those to the `exempt` addresses."""
-        syn_filters.copy_new_syns(self.copies, ports, exempt)
+    def copy_syns(self, ports: Collection[int]) -> None:
+        """From now on, copy the new SYNs to these ports."""
+        syn_filters.copy_new_syns(self.copies, ports)
 
     def syns(self, count_max: int) -> Iterator[Syn]:
         """Yield the copied SYNs that are waiting."""
@@ -136,7 +136,7 @@ class Wire:
             listener.bind((LOOPBACK, 0))
             listener.listen()
             server = listener.getsockname()
-            syn_filters.copy_new_syns(self.copies, ports=[server[1]], exempt=())
+            syn_filters.copy_new_syns(self.copies, ports=[server[1]])
             # Until now, the raw socket has received every TCP packet.
             for _ in read_syns(self.copies, sys.maxsize):
                 pass

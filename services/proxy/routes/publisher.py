@@ -103,8 +103,7 @@ class Publisher:
         self.server = GatewayServer(
             network=proxy.engine.network,
             slices=proxy.informers.of(EndpointSlice),
-            load=proxy.load,
-            outliers=proxy.outliers,
+            load=proxy.engine.load,
             rng=random.SystemRandom(),
             tasks=proxy.tasks,
             report=self._on_bind_result,

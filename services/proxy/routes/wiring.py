@@ -15,8 +15,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery.resource import Resource
 
 from ..config import Config
-from ..core.balancer import Load
-from ..core.outliers import Outliers
 from ..relay.engine import Engine
 from ..saved_files import SavedFiles
 from ..tasks import Writers
@@ -61,7 +59,3 @@ class Proxy(NamedTuple):
     """The tasks that change listeners, files, objects or the kernel. An upgrade stops them."""
     engine: Engine
     """The TCP relay."""
-    load: Load
-    """The number of open connections to each backend."""
-    outliers: Outliers
-    """The backends that are skipped because they refused a connection."""

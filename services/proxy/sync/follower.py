@@ -47,8 +47,6 @@ PAUSE_MIN_S = 0.02
 PAUSE_FACTOR = 4
 """The pause is at least this multiple of the last sync's duration: at most 20 % of loop time."""
 
-MIN_SYNC_PERIOD_S = 1.0
-"""kube-proxy's minSyncPeriod: its pause after it has applied changes of Services."""
 RULES_DELAY_S = 0.05
 """About the time that kube-proxy needs to write its rules."""
 
@@ -92,10 +90,13 @@ class Follower:
         progress: Progress,
         syncs: Syncs,
         *,
-        lags: bool = False,
+        sync_period_s: float = 0,
         is_local: IsLocal = is_local_address,
     ) -> None:
-        """With `lags`, Services' routes change as late as kube-proxy's. DNS never lags."""
+        """`sync_period_s` is kube-proxy's minSyncPeriod: the pause after a change of routes.
+
+        With 0, routes change at once. DNS never lags.
+        """
         self.synced = asyncio.Event()
         """Set once a table built from fully synced informers is being served."""
         self._apply_routes = apply_routes
@@ -117,7 +118,7 @@ class Follower:
         self._dirty_services: set[Key] = set()
         self._are_nodes_dirty = True
         self._unsaved_entries: dict[Key, Entry] = {}
-        self._lags = lags
+        self._sync_period_s = sync_period_s
         self._lagging_entries: dict[Key, Entry] = {}
         """The entries that are in DNS, but not yet in the routing table."""
         self._is_lagging = asyncio.Event()
@@ -153,7 +154,7 @@ class Follower:
             await informer.synced.wait()
         self._changed.set()
         async with asyncio.TaskGroup() as tasks:
-            if self._lags:
+            if self._sync_period_s:
                 tasks.create_task(self._route_lagging_entries())
             while True:
                 await self._changed.wait()
@@ -172,7 +173,7 @@ class Follower:
             if not self._lagging_entries:
                 self._is_lagging.clear()
                 self._progress.moved()
-            await asyncio.sleep(MIN_SYNC_PERIOD_S)
+            await asyncio.sleep(self._sync_period_s)
 
     def sync(self) -> None:
         """Apply the changes in the informer caches."""
@@ -274,11 +275,7 @@ class Follower:
         """Apply an update to the routing table, the DNS zone and the listeners."""
         if (observed := update.nodes) is not None:
             self._served_nodes = observed
-            # A table that an earlier release saved has only each node's address, as a string.
-            infos = {
-                name: NodeInfo(info) if isinstance(info, str) else info
-                for name, info in observed.nodes.items()
-            }
+            infos = observed.nodes
             pods = self._compiler.networks.pods
             if self._compiler.networks.is_rootless:
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
@@ -294,7 +291,7 @@ class Follower:
             else:
                 self._served_entries[entry.key] = entry
         self._zone.update((entry.key, entry.service, entry.slices) for entry in update.entries)
-        if self._lags and self.synced.is_set() and update.entries:
+        if self._sync_period_s and self.synced.is_set() and update.entries:
             self._lagging_entries.update((entry.key, entry) for entry in update.entries)
             self._is_lagging.set()
             self._route(())  # the changes of nodes and host ports

@@ -37,14 +37,14 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     services: tuple[Service, ...] = ()
     slices: tuple[EndpointSlice, ...] = ()
-    nodes: dict[str, NodeInfo | str] = {}
-    """Nodes by name. Earlier releases saved only the address."""
+    nodes: dict[str, NodeInfo] = {}
+    """Nodes by name."""
     host_ports: tuple[NodeClaims, ...] = ()
     """The host ports of this machine's nodes only."""
     machine: tuple[str, ...] = (LOOPBACK,)
     """Addresses of the machine itself."""
     boot_id: str = ""
-    """The kernel boot ID at save time; empty in memory and in files of earlier releases."""
+    """The kernel boot ID at save time; empty in memory."""
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -74,7 +74,7 @@ def load(directory: Path) -> Update | None:
     except (OSError, msgspec.MsgspecError) as error:
         log.warning("last table is unreadable", path=str(path), error=str(error))
         return None
-    if state.boot_id not in ("", boot_id()):
+    if state.boot_id != boot_id():
         return None
     services = {
         (service.metadata.namespace, service.metadata.name): service for service in state.services

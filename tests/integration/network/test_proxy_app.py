@@ -347,17 +347,24 @@ async def test_routes_report_connections_failed_backends_and_ports_in_use(
         put_service(fake, proxy.port, node_port)
         put_endpoints(fake, pod, ("127.0.0.2", pod[1]))
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
-        for _ in range(2):  # the second connection tries the idle backend first, which refuses it
-            reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
-            stack.callback(writer.close)
-            assert await reader.read(10) == b"pod-1"
+        served_count = refused_count = 0
+        while not served_count or not refused_count:  # each connection gets a random backend
+            try:
+                reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
+                stack.callback(writer.close)
+                assert await reader.read(10) == b"pod-1"
+            except ConnectionResetError:
+                refused_count += 1
+            else:
+                served_count += 1
         reported_routes = await routes()
         route = reported_routes[f"127.0.0.1:{node_port}"]
-        assert (route.service, route.connections, route.healthy_backend_count) == ("shop/web", 2, 1)
+        assert (route.service, route.healthy_backend_count) == ("shop/web", 1)
+        assert route.connections == served_count
         dead, alive = route.backends
         assert (dead.address, dead.healthy, dead.connections) == (f"127.0.0.2:{pod[1]}", False, 0)
         assert alive.healthy
-        assert alive.connections >= 2  # the connection of `wait_for_reply` may still be open
+        assert alive.connections >= served_count  # that of `wait_for_reply` may still be open
         conflicting = reported_routes[f"{NODE_IP}:{node_port}"]
         assert (conflicting.error, conflicting.connections) == ("Address already in use", 0)
 

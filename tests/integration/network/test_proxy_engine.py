@@ -17,8 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.proxy.core.balancer import Balancer, Load
-from pybernetes.services.proxy.core.outliers import Outliers
+from pybernetes.services.proxy.core.balancer import Balancer
 from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
@@ -28,7 +27,7 @@ from pybernetes.services.proxy.relay.streams import BUFFER_BYTES
 from tests.support.waiting import eventually
 
 SOCKET_TIMEOUT_S = 8.0
-CONNECT_TIMEOUT_S = 0.2
+CHECK_S = 0.2
 
 Handler = Callable[[socket.socket], None]
 
@@ -37,10 +36,8 @@ class Proxy:
     """A proxy engine in front of backends that the tests start."""
 
     def __init__(self) -> None:
-        self.load = Load()
-        self.outliers = Outliers()
-        self.engine = Engine(self.load, self.outliers, connect_timeout_s=CONNECT_TIMEOUT_S)
-        self.balancer = Balancer(self.route(), self.load, self.outliers, random.Random(1))
+        self.engine = Engine(check_s=CHECK_S)
+        self.balancer = Balancer(self.route(), random.Random(1))
         self.sock = listening_socket("127.0.0.1", 0)
         self.address = self.sock.getsockname()
         self.engine.open(self.sock, self.balancer)
@@ -279,46 +276,23 @@ def closed_backend() -> Backend:
         return Backend(*sock.getsockname())
 
 
-async def test_refused_connection_is_retried_on_another_backend(proxy: Proxy) -> None:
-    def handler(sock: socket.socket) -> None:
-        sock.sendall(sock.recv(10).upper())
-
-    def scenario() -> None:
-        dead = [closed_backend() for _ in range(3)]
-        for _ in range(5):
-            with serving(proxy, handler) as server:
-                proxy.send_to(*dead, server.backend)
-                with proxy.client() as client:
-                    client.sendall(b"hello")
-                    assert client.recv(10) == b"HELLO"
-
-    await asyncio.to_thread(scenario)
-    assert proxy.outliers
+async def test_an_accepted_client_gets_a_choice_for_each_syn_that_it_would_have_resent(
+    proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    verdicts = iter([False, False, True])
+    monkeypatch.setattr(proxy.engine.network, "allows", lambda *_: next(verdicts))
+    with serving(proxy, lambda sock: sock.sendall(b"hello")):
+        assert await asyncio.to_thread(connect_and_read, proxy) == b"hello"
 
 
-async def test_connect_timeout_ejects_the_backend_and_tries_another(proxy: Proxy) -> None:
-    full = socket.socket()
-    full.bind(("127.0.0.1", 0))
-    full.listen(0)
-    silent = Backend(*full.getsockname())
-    waiting = [socket.socket() for _ in range(3)]
-    for sock in waiting:  # with a full backlog, further SYNs are dropped
-        sock.setblocking(False)
-        sock.connect_ex(silent)
-
-    def scenario() -> None:
-        with serving(proxy, lambda sock: sock.sendall(b"hello")) as server:
-            proxy.send_to(silent, server.backend)
-            for _ in range(2):
-                # makes the balancer pick the unresponsive backend first
-                proxy.load.opened(server.backend)
-            with proxy.client() as client:
-                assert client.recv(10) == b"hello"
-
-    await asyncio.to_thread(scenario)
-    assert proxy.outliers.is_ejected(silent, asyncio.get_running_loop().time())
-    for sock in (full, *waiting):
-        sock.close()
+async def test_a_backend_is_shown_as_failed_until_it_accepts(proxy: Proxy) -> None:
+    backend = closed_backend()
+    proxy.send_to(backend)
+    with pytest.raises(ConnectionResetError):
+        await asyncio.to_thread(connect_and_read, proxy)
+    assert proxy.engine.failed_backends == {backend}
+    with socket.create_server(backend), proxy.client():
+        await eventually(lambda: proxy.engine.failed_backends, set())
 
 
 async def test_client_is_reset_if_no_backend_is_reachable(proxy: Proxy) -> None:
@@ -386,7 +360,7 @@ async def test_connection_burst_is_served_at_any_backlog_without_leaks(
         writer.close()
 
     server = await asyncio.start_server(echo, "127.0.0.1", 0, backlog=backlog)
-    proxy.send_to(Backend(*server.sockets[0].getsockname()), closed_backend())
+    proxy.send_to(Backend(*server.sockets[0].getsockname()))
 
     async def round_trip(number: int) -> None:
         reader, writer = await asyncio.open_connection(*proxy.address)
@@ -404,7 +378,7 @@ async def test_connection_burst_is_served_at_any_backlog_without_leaks(
 
 
 async def test_the_addresses_of_a_service_port_share_session_affinity(proxy: Proxy) -> None:
-    listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, random.Random(1), print)
+    listeners = Listeners(proxy.engine, random.Random(1), print)
     backends = tuple(Backend(f"10.244.1.{host}", 80) for host in range(2, 200))
     services = {Front(*closed_backend()): name for name in ("shop/web", "shop/web", "shop/other")}
     listeners.apply(
@@ -418,8 +392,6 @@ async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) 
     reports: list[tuple[str, int]] = []
     listeners = Listeners(
         proxy.engine,
-        proxy.load,
-        proxy.outliers,
         random.Random(1),
         lambda route, error: reports.append((route.service, route.front.port)),
     )

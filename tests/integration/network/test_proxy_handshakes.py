@@ -28,8 +28,7 @@ pytestmark = pytest.mark.needs("root", "ip", "nft")
 
 
 @pytest.mark.core
-@pytest.mark.parametrize("is_strict", [False, True])
-async def test_connect_has_the_outcome_of_a_direct_one(relay: Relay, is_strict: bool) -> None:
+async def test_connect_has_the_outcome_of_a_direct_one(relay: Relay) -> None:
     _, listening = relay.server()
     _, silent = relay.server("127.244.0.4")
     run("ip", "route", "add", "unreachable", "192.0.2.1")
@@ -45,7 +44,7 @@ async def test_connect_has_the_outcome_of_a_direct_one(relay: Relay, is_strict: 
     with cut_off(f"ip addr {silent.address}"):
         for port, (backend, result) in enumerate(expected.items(), start=100):
             service = (SERVICE[0], port)
-            relay.serve(backend, address=service, is_strict=is_strict)
+            relay.serve(backend, address=service)
             timeout_s = 0.5 if result == "waits" else PATIENCE_S
             assert await in_thread(outcome, backend, timeout_s) == result
             assert await in_thread(outcome, service, timeout_s) == result
@@ -53,7 +52,7 @@ async def test_connect_has_the_outcome_of_a_direct_one(relay: Relay, is_strict: 
 
 async def test_a_waiting_client_connects_once_its_backend_answers(relay: Relay) -> None:
     server, backend = relay.server()
-    relay.serve(backend, is_strict=True)
+    relay.serve(backend)
     with cut_off(f"ip addr {backend.address}"):
         connecting = asyncio.ensure_future(in_thread(relay.pair, server))
         await eventually(lambda: [each.error_number for each in relay.failures], [errno.ETIMEDOUT])
@@ -77,22 +76,13 @@ async def test_what_a_backend_sends_before_the_client_is_accepted_arrives(relay:
 
 
 @pytest.mark.core
-async def test_a_default_relay_hides_a_refusal_and_reports_it(relay: Relay) -> None:
+async def test_the_relay_makes_one_attempt_and_reports_each_failure(relay: Relay) -> None:
     _, backend = relay.server()
     relay.serve(backend, CLOSED)
-    assert {await in_thread(outcome) for _ in range(60)} == {"accepted"}
-    assert {(each.backend, each.is_hidden) for each in relay.failures} == {(CLOSED, True)}
-    assert 15 <= len(relay.failures) <= 45, "about half would have failed"
-
-
-@pytest.mark.core
-async def test_a_strict_relay_makes_one_attempt_and_reports_each_failure(relay: Relay) -> None:
-    _, backend = relay.server()
-    relay.serve(backend, CLOSED, is_strict=True)
     outcomes = [await in_thread(outcome) for _ in range(60)]
     assert 15 <= outcomes.count("ECONNREFUSED") == 60 - outcomes.count("accepted") <= 45
-    reported = [(each.backend, each.is_hidden) for each in relay.failures]
-    assert reported == [(CLOSED, False)] * outcomes.count("ECONNREFUSED")
+    reported = [each.backend for each in relay.failures]
+    assert reported == [CLOSED] * outcomes.count("ECONNREFUSED")
 
 
 async def test_a_backend_that_ignores_one_syn_but_accepts_others_is_not_reported(
@@ -100,7 +90,7 @@ async def test_a_backend_that_ignores_one_syn_but_accepts_others_is_not_reported
 ) -> None:
     monkeypatch.setattr(dialer, "REPORT_SILENCE_S", 3600)
     server, backend = relay.server()
-    relay.serve(backend, is_strict=True)
+    relay.serve(backend)
     with cut_off(f"ip addr {backend.address}"):
         delayed = asyncio.ensure_future(in_thread(outcome))
         await eventually(lambda: relay.engine.connections, 1)
@@ -142,37 +132,14 @@ async def test_a_syn_that_has_passed_dnat_is_held_too(relay: Relay) -> None:
     assert await in_thread(outcome, ("127.0.0.7", 7)) == "ECONNREFUSED"
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
-async def test_only_a_busy_default_listener_stops_holding_and_only_until_a_failure(
-    relay: Relay, monkeypatch, is_strict: bool
-) -> None:
-    monkeypatch.setattr(handshakes, "BUSY_COUNT", 10)
-    monkeypatch.setattr(handshakes, "REVIEW_S", 3600)
-    server, backend = relay.server()
-    relay.serve(backend, is_strict=is_strict)
-    for _ in range(20):
-        await in_thread(relay.pair, server)
-    server.close()
-    first = await in_thread(outcome)
-    assert first in (["ECONNREFUSED"] if is_strict else ["accepted", "ECONNRESET"])
-    await eventually(lambda: len(relay.failures), 1)
-    assert await in_thread(outcome) == "ECONNREFUSED"
-
-
-async def test_a_listener_that_is_no_longer_busy_holds_again(relay: Relay, monkeypatch) -> None:
-    monkeypatch.setattr(handshakes, "BUSY_COUNT", 2)
-    server, backend = relay.server()
-    listener = relay.serve(backend)
-
-    def is_holding() -> bool:
-        so_get_filter = 26
-        return bool(listener.getsockopt(socket.SOL_SOCKET, so_get_filter, 1024))
-
-    while is_holding():
-        await in_thread(relay.pair, server)
-    await eventually(is_holding, True)
-    server.close()
-    assert await in_thread(outcome) == "ECONNREFUSED"
+async def test_a_syn_whose_backend_a_policy_denies_is_dropped_and_resent(relay: Relay) -> None:
+    _, backend = relay.server()
+    relay.serve(backend)
+    relay.engine.network.allows = lambda *_: False
+    assert await in_thread(outcome, SERVICE, 0.5) == "waits"
+    verdicts = iter([False, True])
+    relay.engine.network.allows = lambda *_: next(verdicts)
+    assert await in_thread(outcome) == "accepted"
 
 
 async def test_listeners_on_more_ports_than_the_filter_lists_all_hold(relay: Relay) -> None:

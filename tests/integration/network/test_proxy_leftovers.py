@@ -11,7 +11,6 @@ from pybernetes.services.proxy.firewall.client_addresses import ClientAddresses
 from pybernetes.services.proxy.firewall.conntrack import Conntrack
 from pybernetes.services.proxy.firewall.nftables import Nftables
 from pybernetes.services.proxy.relay.cuts import set_deaf
-from pybernetes.services.proxy.relay.dialer import TRIES_MAX
 from pybernetes.services.proxy.relay.sockets import Network, Place, listening_socket
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
@@ -33,7 +32,7 @@ class IsolatedClients:
         return True
 
 
-async def test_an_isolated_client_ejects_no_backend():
+async def test_an_isolated_client_marks_no_backend_as_failed():
     async with running_relay() as relay:
         backends = [relay.server()[1] for _ in range(2)]
         relay.serve(*backends)
@@ -42,12 +41,12 @@ async def test_an_isolated_client_ejects_no_backend():
             await in_thread(lambda: relay.connect(timeout_s=0.1))
         await eventually(lambda: relay.failures)
         assert relay.failures[0].is_cut
-        assert [backend for backend in backends if relay.outliers.has_failed(backend)] == []
+        assert relay.engine.failed_backends == set()
 
 
-async def test_an_accepted_client_hangs_however_many_backends_are_cut():
+async def test_an_accepted_client_hangs_while_its_backend_is_cut():
     async with running_relay() as relay:
-        relay.serve(*(relay.server()[1] for _ in range(TRIES_MAX + 1)))
+        relay.serve(relay.server()[1])
         relay.engine.share_listeners(True)  # no SYN is held
         relay.engine.network.judge = IsolatedClients()
         client = await in_thread(lambda: relay.connect(timeout_s=2))

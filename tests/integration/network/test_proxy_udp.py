@@ -8,9 +8,9 @@ from contextlib import closing
 
 import pytest
 
-from pybernetes.services.proxy.core.balancer import Balancer, Load
+from pybernetes.services.proxy.core.balancer import Balancer
 from pybernetes.services.proxy.core.failures import Failure
-from pybernetes.services.proxy.core.outliers import Outliers
+from pybernetes.services.proxy.core.load import Load
 from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
 from pybernetes.services.proxy.relay import datagrams
 from pybernetes.services.proxy.relay.datagrams import Datagrams
@@ -55,11 +55,10 @@ class World:
         self.two = Echo(b"two ")
         self.load = Load()
         front = bound()
-        outliers = Outliers()
         self.front = front.getsockname()
-        self.balancer = Balancer(self.route(self.one), self.load, outliers, random.Random(1))
+        self.balancer = Balancer(self.route(self.one), random.Random(1))
         self.failures: list[Failure] = []
-        self.relay = Datagrams(self.load, outliers, report_failure=self.failures.append)
+        self.relay = Datagrams(self.load, set(), report_failure=self.failures.append)
         self.relay.open(front, self.balancer)
 
     def route(self, *to: Echo) -> Route:
@@ -106,27 +105,8 @@ async def test_flows_are_closed_when_idle_or_over_the_limit(
         assert await world.exchange(a, b"3") == b"one 3"
 
 
-async def test_udp_client_fails_over_after_its_backend_refuses_a_datagram(
-    world: World,
-) -> None:
-    with bound() as closed:
-        dead = Backend(*closed.getsockname())
-    both = (dead, world.one.backend)
-    world.balancer.swap(Route("shop/dns", "", Front(*world.front, UDP), both))
-    loop = asyncio.get_running_loop()
-    with bound() as client, bound() as other:
-        for each in (client, other):
-            async with asyncio.timeout(TIMEOUT_S):
-                response = asyncio.ensure_future(loop.sock_recv(each, 100))
-                while not response.done():
-                    each.sendto(b"1", world.front)
-                    await asyncio.wait((response,), timeout=0.01)
-            assert await response == b"one 1"
-
-
-async def test_a_strict_flow_works_again_once_its_backend_listens(world: World) -> None:
+async def test_a_flow_works_again_once_its_backend_listens(world: World) -> None:
     late = Backend("127.0.0.1", free_port())
-    world.balancer.is_strict = True
     world.balancer.swap(Route("shop/dns", "", Front(*world.front, UDP), (late,)))
     with bound() as client:
         client.sendto(b"1", world.front)

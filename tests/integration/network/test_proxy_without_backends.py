@@ -14,35 +14,21 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.needs("root", "ip", "nft")]
 
 
-@pytest.mark.parametrize(("is_strict", "expected"), [(False, "ECONNREFUSED"), (True, "waits")])
-async def test_only_a_strict_relay_drops_a_client_whose_endpoints_are_all_remote(
-    relay: Relay, is_strict: bool, expected: str
-) -> None:
+async def test_a_client_whose_endpoints_are_all_remote_is_dropped(relay: Relay) -> None:
     front = Front(*SERVICE)
     rng = random.Random(1)
-    listeners = Listeners(relay.engine, relay.load, relay.outliers, rng, print, is_strict=is_strict)
+    listeners = Listeners(relay.engine, rng, print)
     listeners.apply({front: Route("default/web", "", front, (), has_only_remote_endpoints=True)})
-    assert await in_thread(outcome, SERVICE, 0.5) == expected
+    assert await in_thread(outcome, SERVICE, 0.5) == "waits"
     listeners.apply({front: Route("default/web", "", front, ())})
     assert await in_thread(outcome) == "ECONNREFUSED"
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
-async def test_an_external_ip_is_intercepted_until_its_last_connection_ends(
-    relay: Relay, is_strict: bool
-) -> None:
+async def test_an_external_ip_is_intercepted_until_its_last_connection_ends(relay: Relay) -> None:
     front = Front("203.0.113.7", 80)
     address = (front.address, front.port)
     rules = PortRules(IPv4Network("127.96.0.0/16"))
-    listeners = Listeners(
-        relay.engine,
-        relay.load,
-        relay.outliers,
-        random.Random(1),
-        print,
-        rules,
-        is_strict=is_strict,
-    )
+    listeners = Listeners(relay.engine, random.Random(1), print, rules)
     server, backend = relay.server()
     listeners.apply({front: Route("default/web", "", front, (backend,), origin=Origin.EXTERNAL)})
     client = await in_thread(relay.connect, address)
@@ -50,8 +36,7 @@ async def test_an_external_ip_is_intercepted_until_its_last_connection_ends(
     with accepted:
         listeners.apply({front: Route("default/web", "", front, (), origin=Origin.EXTERNAL)})
         await in_thread(assert_carries_data, client, accepted)
-        if is_strict:
-            assert await in_thread(outcome, address) == "ECONNREFUSED"
+        assert await in_thread(outcome, address) == "ECONNREFUSED"
         listeners.apply({front: None})
         await in_thread(assert_carries_data, client, accepted)
     client.close()

@@ -27,10 +27,10 @@ def totals(tallies: Tallies, now_s: float) -> list[Failure]:
     return [report.total for report in tallies.take_due(now_s, lambda _: slices())]
 
 
-def failure(error=errno.ECONNREFUSED, *, is_hidden=True, count=1, target=POD, protocol="TCP"):
+def failure(error=errno.ECONNREFUSED, *, count=1, target=POD, protocol="TCP"):
     front = Front("10.96.0.5", 80, protocol)
     route = Route("shop/web", "", front, (BACKEND,), slices=slices(target))
-    return Failure(route, BACKEND, error, is_hidden, count)
+    return Failure(route, BACKEND, error, count)
 
 
 @pytest.mark.parametrize(
@@ -39,11 +39,11 @@ def failure(error=errno.ECONNREFUSED, *, is_hidden=True, count=1, target=POD, pr
         (
             failure(count=12),
             slices(),
-            "12 connections to Service web would have failed on Kubernetes: pod web-abc is Ready"
+            "12 connections to Service web failed: pod web-abc is Ready"
             " but refuses port 8080. Add a readinessProbe",
         ),
         (
-            failure(errno.ETIMEDOUT, is_hidden=False),
+            failure(errno.ETIMEDOUT),
             slices(),
             "1 connection to Service web failed: pod web-abc is Ready but does not answer on port",
         ),
@@ -95,14 +95,6 @@ def test_an_endpoint_that_has_stopped_failing_is_forgotten() -> None:
     assert list(tallies.unreported_services()) == []
     assert totals(tallies, tallies.next_due_s()) == []
     assert tallies.next_due_s() is None
-
-
-def test_an_avoided_endpoint_counts_only_after_a_real_failure_and_keeps_its_error() -> None:
-    tallies = Tallies()
-    assert not tallies.add(failure(0), 0.0)
-    tallies.add(failure(), 0.0)
-    tallies.add(failure(0), 0.0)
-    assert totals(tallies, 1.0) == [failure(count=2)]
 
 
 def test_the_number_of_tallies_is_bounded() -> None:

@@ -21,10 +21,8 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress
 from pybernetes.linux.netlink import Netlink
 from pybernetes.rules import host_ports
-from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
 from pybernetes.services.proxy.core.nodes import NOT_SIMULATED
-from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.core.zone import Zone
 from pybernetes.services.proxy.relay.engine import Engine
@@ -55,11 +53,9 @@ def node(name: str, address: str, heartbeat: str, **labels: str) -> dict[str, An
 async def running_follower(
     fake: FakeObjects, *, keeps_running: bool = True
 ) -> AsyncIterator[tuple[Follower, Listeners, Informer[Node]]]:
-    load = Load()
-    outliers = Outliers()
     progress = Progress()
-    engine = Engine(load, outliers)
-    listeners = Listeners(engine, load, outliers, random.Random(1), lambda *_: None)
+    engine = Engine()
+    listeners = Listeners(engine, random.Random(1), lambda *_: None)
     async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test", progress=progress)
         async with asyncio.TaskGroup() as tasks:

@@ -6,10 +6,11 @@ import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.linux.machine import boot_id
+from pybernetes.services.proxy.core.nodes import NodeInfo
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.services.proxy.sync.snapshot import Entry, Observed, Update, Writer
 
-NODES = Observed(nodes={"node-1": "10.244.1.1"})
+NODES = Observed(nodes={"node-1": NodeInfo("10.244.1.1")})
 
 
 def entry(name: str, address: str = "10.96.0.20") -> Entry:
@@ -23,14 +24,6 @@ def test_a_table_from_before_a_reboot_is_ignored(tmp_path: Path) -> None:
     file = tmp_path / snapshot.FILE_NAME
     file.write_text(file.read_text().replace(boot_id(), "earlier"))
     assert snapshot.load(tmp_path) is None
-
-
-def test_a_table_of_an_earlier_release_is_loaded(tmp_path: Path) -> None:
-    (tmp_path / snapshot.FILE_NAME).write_text(
-        '{"nodes": {"node-1": "10.244.1.1"}, "services": [{"metadata": {"namespace": "shop",'
-        ' "name": "web"}, "spec": {"clusterIP": "10.96.0.20"}}]}'
-    )
-    assert snapshot.load(tmp_path) == Update((entry("web"),), NODES)
 
 
 def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:

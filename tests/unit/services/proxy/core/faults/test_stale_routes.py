@@ -7,10 +7,9 @@ from itertools import product
 import pytest
 
 from pybernetes.contracts.node_faults import CONTROL_PLANE, Fault, Kind, NodeFaults
-from pybernetes.services.proxy.core.balancer import Balancer, Load
+from pybernetes.services.proxy.core.balancer import Balancer
 from pybernetes.services.proxy.core.faults.stale_routes import StaleRoutes
 from pybernetes.services.proxy.core.nodes import NodeInfo, Nodes
-from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
 
 NODES = Nodes(
@@ -100,6 +99,6 @@ def test_only_the_udp_flows_of_a_stale_node_stay_with_a_stale_backend():
     stale = StaleRoutes()
     stale.update(faults(Kind.ISOLATE, "node-2"), table((A, B)))
     served = stale.route_of(CLUSTER_IP, route((A,)), NODES)
-    balancer = Balancer(served, Load(), Outliers(), random.Random(1))
+    balancer = Balancer(served, random.Random(1))
     assert balancer.keeps_flow("10.244.2.9", B)
     assert not balancer.keeps_flow("10.244.3.9", B)

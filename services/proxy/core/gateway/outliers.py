@@ -1,8 +1,6 @@
 """Outlier detection: a backend that refused a connection is skipped, for longer each time."""
 
-from collections.abc import Collection
-
-from .table import Backend
+from ..table import Backend
 
 EJECTION_INITIAL_S = 0.25
 EJECTION_MAX_S = 30.0
@@ -47,9 +45,3 @@ class Outliers:
             return False
         _, ejected_until_s = self._failures[backend]
         return now_s < ejected_until_s
-
-    def retain(self, backends: Collection[Backend]) -> None:
-        """Forget all backends except these, so that the state of removed ones does not pile up."""
-        for backend in list(self._failures):
-            if backend not in backends:
-                del self._failures[backend]
