@@ -25,9 +25,11 @@ TRANSPORT ?=
 DEFAULT_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import settings; print(settings.DEFAULTS.transport)')
 # For a command that starts services by hand, which would otherwise use h2.
 WITH_TRANSPORT = PYBERNETES_TRANSPORT=$(or $(TRANSPORT),$(PYBERNETES_TRANSPORT),$(DEFAULT_TRANSPORT))
-# Empty: host for a new cluster (isolated in `make demo`, if the host allows it), otherwise what the cluster had.
+# Empty: isolated for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
-# 1, true, 0 or false. Empty: 0 for a new cluster, otherwise what the cluster had.
+# Empty: always for a new cluster, otherwise what the cluster had.
+IMAGES ?=
+# 1, true, 0 or false. Empty: 1 for a new cluster, otherwise what the cluster had.
 STRICT ?=
 STRICT_FLAG_1 = --strict
 STRICT_FLAG_true = --strict
@@ -222,9 +224,9 @@ simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
-up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated STRICT=1|0)
+up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio IMAGES=always|auto|never ROOTLESS_NETWORK=isolated|host STRICT=1|0)
 	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
-		$(TRANSPORT:%=--transport %) $(or $(ROOTLESS_NETWORK:%=--rootless-network %),$(DEMO_NETWORK_FLAG)) $(STRICT_FLAG)
+		$(TRANSPORT:%=--transport %) $(or $(IMAGES:%=--images %),$(DEMO_IMAGES_FLAG)) $(ROOTLESS_NETWORK:%=--rootless-network %) $(STRICT_FLAG)
 
 down: $(PROGRAM)  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down
@@ -262,12 +264,13 @@ node-heal: $(PROGRAM)  ## end the node faults of the local cluster (all, or NODE
 # Every cluster's directory has a cluster.json or an in-docker.json.
 IS_NEW_CLUSTER = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,yes)
 demo: DEMO_STORES = $(if $(IS_NEW_CLUSTER),3)
-# A node can lose power only if its pods have a network of their own. Without root, that needs
-# namespaces and the process runtime. STRICT chooses the network itself.
-CHOOSES_NETWORK = $(and $(IS_NEW_CLUSTER),$(filter auto process,$(RUNTIME)),$(if $(filter 1 true,$(STRICT)),,yes))
-ALLOWED_NETWORK = $$($(BIN)/python -c 'from pybernetes.cluster import host_isolation; \
-	print("host" if host_isolation.namespace_restriction() else "isolated")')
-demo: DEMO_NETWORK_FLAG = $(if $(CHOOSES_NETWORK),--rootless-network $(ALLOWED_NETWORK))
+# The demo stops a node. Kubernetes' timeouts would move its pods only after six minutes.
+demo: export PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S ?= 8
+demo: export PYBERNETES_APISERVER_DEFAULT_TOLERATION_S ?= 5
+# Where the host allows neither namespaces nor ptrace, only its own programs can run.
+POSSIBLE_IMAGES = $$($(BIN)/python -c 'from pybernetes.cluster import host_isolation as host; \
+	print("never" if host.namespace_restriction() and not host.is_traced() else "always")')
+demo: DEMO_IMAGES_FLAG = $(if $(IS_NEW_CLUSTER),--images $(POSSIBLE_IMAGES))
 demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook, kill the store's leader, and stop a node
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
 	@echo 'See what runs where with `pybernetes console`; for this cluster, run `make console`.'

@@ -21,11 +21,11 @@ inputs:
     description: Kubernetes version of the new cluster, such as 1.37 or latest, unless config names a node image.
     default: ""
   runtime:
-    description: Container runtime (auto, process, docker or cri).
-    default: auto
+    description: Container runtime (process, docker, cri or auto). By default, a new cluster uses process, and a copy its original's.
+    default: ""
   strict:
-    description: If true, the cluster forgives nothing that Kubernetes does not, as with `pybernetes up --strict`.
-    default: "false"
+    description: If false, the cluster has short waits, as with `pybernetes up --no-strict`. By default, a new cluster is strict, and a copy is like its original.
+    default: ""
   install_only:
     description: If true, only put pybernetes and kind on the PATH.
     default: "false"

@@ -21,8 +21,9 @@ import aiohttp
 import yaml
 from demo_api import Api, DemoError
 from demo_diagnosis import HOPELESS, Diagnosis, Stuck
+from demo_image import build_image
 
-from pybernetes.cluster import control, fault_record, plan
+from pybernetes.cluster import control, fault_record, launch, node_timeouts, plan
 from pybernetes.cluster.host_isolation import is_traced, namespace_restriction
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.contracts.node_faults import Kind
@@ -32,9 +33,12 @@ from pybernetes.operations.faults import node_faults, service_faults
 from pybernetes.operations.machines import store_members
 
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
+PUBLIC_IMAGE = "python:3.14-slim"
 PORT = 30080
 TIMEOUT_S = 180
 POLL_S = 0.1
+MOVE_S_MAX = 60
+"""The longest that the demo waits for the pods of a stopped node to move."""
 REPLICAS = 3
 REQUESTS = 60
 """How many requests show which pods are behind the Service."""
@@ -276,6 +280,11 @@ async def delete_database_pod(api: Api, url: str, restriction: Restriction | Non
     report(f"The new pod has the same volume, with every entry ({len(before)} in all).")
 
 
+def seconds_until_pods_move(spec: ClusterSpec) -> float:
+    """Return how long a running cluster leaves a Deployment's pods on a dead node."""
+    return sum(node_timeouts.timeouts_s(spec, launch.read(spec).settings))
+
+
 async def show_power_cut(api: Api, url: str, spec: ClusterSpec | None) -> None:
     """Cut the power of a node, or say why this cluster cannot show that."""
     start_step("Cut the power of a node")
@@ -284,8 +293,9 @@ async def show_power_cut(api: Api, url: str, spec: ClusterSpec | None) -> None:
         del web_pods[spared]
     if spec is None or spec.machine:
         report("Skipped: the nodes are not a local cluster's processes.")
-    elif spec.strict:
-        report("Skipped: like Kubernetes, a strict cluster waits six minutes before it moves pods.")
+    elif (move_s := seconds_until_pods_move(spec)) > MOVE_S_MAX:
+        report(f"Skipped: like Kubernetes, this cluster waits {move_s:.0f} s before it moves pods.")
+        report("`make down demo` restarts it with shorter timeouts.")
     elif fault_record.read(spec):
         report("Skipped: a node has a fault already.")
     elif not web_pods:
@@ -298,6 +308,7 @@ async def show_power_cut(api: Api, url: str, spec: ClusterSpec | None) -> None:
             print(f"{INDENT}Skipped: {refusal}")  # not wrapped, so that its fix can be copied
             return
         report(f"`pybernetes node stop {node}` kills {pod_count} of the {REPLICAS} web pods.")
+        report(f"This cluster moves them after about {move_s:.0f} s; Kubernetes waits 350 s.")
         await cut_power(api, url, spec, node)
 
 
@@ -327,13 +338,25 @@ async def cut_power(api: Api, url: str, spec: ClusterSpec, node: str) -> None:
     report(f"`pybernetes node heal` has booted {node}, and it is Ready again.")
 
 
+async def manifest_text(spec: ClusterSpec | None) -> str:
+    """Return the guestbook's manifests. On a local cluster, their image needs no pull."""
+    text = MANIFEST.read_text()
+    if spec is None or spec.machine:
+        return text
+    if spec.runtime == "process" and spec.images == "never":
+        print("The pods run this machine's python3, because the cluster has --images never.")
+        return text
+    print("So that the demo needs no registry, it builds an image from this machine's Python.")
+    return text.replace(PUBLIC_IMAGE, await asyncio.to_thread(build_image, spec.data_dir))
+
+
 async def run_steps(
     api: Api, diagnosis: Diagnosis, spec: ClusterSpec | None, restriction: Restriction | None
 ) -> None:
     """Run the demo. `restriction` says why this host cannot mount volumes; None if it can."""
     if spec and spec.runtime == "fake":
         raise DemoError("the runtime `fake` starts no programs; choose another with --runtime")
-    manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
+    manifests = list(yaml.safe_load_all(await manifest_text(spec)))
     if restriction:
         manifests = [without_volumes(manifest) for manifest in manifests]
     await replace_stuck_pods(api)

@@ -50,8 +50,7 @@ inputs:
   from:
     description: Path of a file from `pybernetes save`. If not empty, the cluster is a copy of it.
   strict:
-    description: If true, the cluster forgives nothing that Kubernetes does not, as with `pybernetes up --strict`.
-    default: "false"
+    description: If false, the cluster has short waits, as with `pybernetes up --no-strict`. By default, a new cluster is strict, and a copy is like its original.
 
 outputs:
   LOCAL_REGISTRY:

@@ -78,21 +78,23 @@ refuse_with_from() {
 
 # The input `strict` also holds for each `kind create cluster` of a later step.
 export_strict() {
-    case "${INPUT_STRICT:-false}" in
-        true | 1)
-            export PYBERNETES_KIND_STRICT=true
-            echo PYBERNETES_KIND_STRICT=true >>"$GITHUB_ENV"
-            ;;
-        false | 0) ;;
+    case "${INPUT_STRICT:-}" in
+        '') return 0 ;;
+        true | 1) export PYBERNETES_KIND_STRICT=true ;;
+        false | 0) export PYBERNETES_KIND_STRICT=false ;;
         *) fail "strict must be true or false" ;;
     esac
+    echo "PYBERNETES_KIND_STRICT=$PYBERNETES_KIND_STRICT" >>"$GITHUB_ENV"
 }
 
 # Starts a copy under the name and context of a kind cluster. Argument: `env` or `with_sudo`.
 start_copy() {
     local name="kind-${INPUT_CLUSTER_NAME:-kind}" flags=()
     [ "${PYBERNETES_KIND_RUNTIME:-auto}" = auto ] || flags=(--runtime="$PYBERNETES_KIND_RUNTIME")
-    case "${PYBERNETES_KIND_STRICT:-}" in true | 1) flags+=(--strict) ;; esac
+    case "${PYBERNETES_KIND_STRICT:-}" in
+        true | 1) flags+=(--strict) ;;
+        false | 0) flags+=(--no-strict) ;;
+    esac
     "$1" "$home/bin/pybernetes" up --from="$INPUT_FROM" --name="$name" --context="$name" \
         --timeout=300 "${flags[@]}" || fail "Cannot start a copy of $INPUT_FROM."
     "$home/bin/kind" export kubeconfig --name="${name#kind-}" --kubeconfig="${INPUT_KUBECONFIG:-}"

@@ -147,8 +147,7 @@ def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
     from pybernetes.operations.kind import containerd
 
     notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
-    if spec.has_rootless_network or spec.strict:
-        notes += startup.pod_notes(spec)
+    notes += startup.pod_notes(spec)
     notes += containerd.runtime_warnings(spec)
     for note in notes:
         warn(arguments, pasting.with_program(hints.for_cluster(note, spec.data_dir)))

@@ -184,8 +184,8 @@ def _cluster_fix(spec: ClusterSpec) -> str:
     if shared_store and find_faults(shared_store):
         commands.append(f"export {location.VARIABLE}={location.PRIVATE}")
     up = ["pybernetes", "up", "--data-dir", str(directory)]
-    if spec.images == "always":
-        up.append("--full")
+    if spec.images != "always":
+        up += ["--images", spec.images]
     if spec.runtime in ("process", "docker"):
         up += ["--runtime", spec.runtime]
     return " && ".join([*commands, shlex.join(up)])

@@ -27,12 +27,12 @@ from pybernetes.contracts import node_size
 from pybernetes.linux import IS_LINUX, mounting
 from pybernetes.linux.removal import require_no_mounts
 from pybernetes.machinery import releases
-from pybernetes.operations.doctor.strict import PREFIX as LIMIT_PREFIX
+from pybernetes.operations.doctor.limits import PREFIX as LIMIT_PREFIX
 from pybernetes.operations.faults import service_faults
 
 from .background import Background
 from .run_images import RunImages
-from .summary import Summary
+from .summary import Summary, with_fix_for_pytest
 
 if TYPE_CHECKING:
     from pybernetes.testbed.host import Host, Running
@@ -296,7 +296,9 @@ class Clusters:
     def _run_up(self, *flags: str) -> None:
         """Run `pybernetes up`, and keep what it says of this host's limits."""
         lines = service_faults.run("up", *flags, meanwhile=_import_client).splitlines()
-        self._summary.add_notes(line for line in lines if line.startswith(LIMIT_PREFIX))
+        self._summary.add_notes(
+            with_fix_for_pytest(line) for line in lines if line.startswith(LIMIT_PREFIX)
+        )
 
     def existing(self, kubeconfig: Path) -> "Cluster":
         """Return the running cluster of a kubeconfig; closing the result does not stop it."""

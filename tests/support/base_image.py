@@ -16,9 +16,11 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
+from examples.demo_image import shared_libraries
+
 from .image_layers import Entry, folder, layer
 from .machines.systemd_machine import SystemdMachine
-from .python_image import python_layer, shared_libraries
+from .python_image import python_layer
 
 PROGRAMS = (
     "sh",

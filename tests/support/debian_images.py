@@ -4,8 +4,9 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+from examples.demo_image import shared_libraries
+
 from .image_layers import Entry, archive, busybox, folder, layer, link
-from .python_image import shared_libraries
 from .requirements import POSTGRESQL
 
 APPLETS = ("chmod", "chown", "ip", "mkdir", "wget")

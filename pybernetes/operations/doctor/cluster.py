@@ -10,11 +10,10 @@ from pybernetes.cluster.host_isolation import is_traced
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import rootless_network
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.host_restrictions import USE_FULL
 
 from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
 from ..inspection import status
-from . import pasting, strict
+from . import limits, pasting
 from .checks import ERROR, OK, WARNING, Check
 from .findings import NO_DNS
 from .pods import SHOW_STATUS, PodError, run_probes
@@ -67,12 +66,12 @@ def checks(
 
 def _check_connect(spec: ClusterSpec) -> Check:
     """Report whether TCP through a Service behaves like a direct connection."""
-    if restriction := strict.connect_restriction(spec):
+    if restriction := limits.connect_restriction(spec):
         message = f"{restriction.cause}; the proxy also answers keepalives for a silent peer"
         return Check("connect", WARNING, message, restriction.fix)
     message = "a pod's connect() to a Service succeeds only if the Service's pod accepts"
     if not spec.privileged:  # no host can lift this limit, so it is no warning
-        message += f"; {strict.EARLY_ACCEPT_ON_HOST}"
+        message += f"; {limits.EARLY_ACCEPT_ON_HOST}"
     return Check("connect", OK, message)
 
 
@@ -111,4 +110,5 @@ def _check_from_pod(
             fix = "check that this machine reaches the address, without an HTTP proxy"
         yield Check(action, ERROR, f"a pod cannot {ACTIONS[action]}: {error_text}", fix)
     if not has_dns:
-        yield Check("dns", WARNING, NO_DNS, "" if spec.has_rootless_network else USE_FULL)
+        fix = "" if spec.has_rootless_network else limits.ON_HOST_NETWORK.fix
+        yield Check("dns", WARNING, NO_DNS, fix)

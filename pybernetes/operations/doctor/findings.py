@@ -1,7 +1,7 @@
 """Adds what only the host knows to the findings of `pybernetes why`, for a local cluster.
 
 These are firewall rules and routes that block pods, and hints for typical errors in a container's
-log. Many of those come from a rootless cluster that was started without `--full`: its pods share
+log. Many of those come from a rootless cluster with other settings than the defaults: its pods share
 the host's network, have one user ID, and may run on the host's files.
 """
 
@@ -70,7 +70,7 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     step = on_host("Run pods as Kubernetes does", USE_FULL)
     shares_host_network = not spec.privileged and not spec.has_rootless_network
     if shares_host_network and _NETWORK_ERROR.search(log):
-        cause = f"Without --full, {NO_DNS}."
+        cause = f"With --rootless-network host, {NO_DNS}."
     elif restriction := await _rootless_restriction(spec, client, finding):
         cause = f"The cluster is rootless: {restriction.cause}."
         step = on_host("", restriction.fix)
@@ -78,7 +78,7 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
         namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
             if image := _unused_image(await client.get(Pod, name, namespace), container):
-                cause = f'Without --full, it runs on the host\'s files, not on image "{image}".'
+                cause = f'With --images auto, it runs on the host\'s files, not on image "{image}".'
     return with_cause(finding, cause, step) if cause else finding
 
 
@@ -160,12 +160,12 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
     cause = "its pods have loopback addresses"
     holder = rootless.running(spec)
     if holder is None:
-        return Restriction(f"without --full, {cause}", USE_FULL)
+        return Restriction(f"on the host's network, {cause}", USE_FULL)
     _, network = holder
     if not network.pods.is_loopback:
         return None
     if spec.has_own_pod_cidr:
-        return Restriction(f"with --pod-cidr, {cause}", "pybernetes up --full --name other")
+        return Restriction(f"with --pod-cidr, {cause}", "pybernetes up --name other")
     return Restriction(f"an older version started it, and {cause}", RESTART)
 
 
@@ -175,7 +175,8 @@ def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restrictio
     from pybernetes.engine.images.store import Store, has_owners
 
     if not spec.is_rootless_full:
-        return Restriction("without --full, an image's files lose their owners", USE_FULL)
+        cause = "with --images auto or --rootless-network host, an image's files lose their owners"
+        return Restriction(cause, USE_FULL)
     image = Store(spec.image_store).find(status.image_id)
     # A layer's name says how it was unpacked. Layers for traced pods keep the owners in xattrs.
     if image is None or has_owners(image.layers[0]) or image.layers[0].startswith(TRACED_KIND):

@@ -18,7 +18,6 @@ from pybernetes.cluster import (
     preflight,
     rootless,
 )
-from pybernetes.cluster.settings import ISOLATED
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import apparmor
 from pybernetes.linux.bridge_filter import is_bridge_filtered
@@ -151,7 +150,7 @@ def _check_routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Chec
 
 def _check_file_systems(spec: ClusterSpec | None) -> list[Check]:
     try:
-        problems = file_systems.cluster_problems(spec or _new_full_cluster())
+        problems = file_systems.cluster_problems(spec or _new_cluster())
     except (ClusterError, OSError) as error:  # no home directory, or another user's cluster
         return [Check("filesystem", WARNING, f"not checked: {error}")]
     if not problems:
@@ -162,14 +161,9 @@ def _check_file_systems(spec: ClusterSpec | None) -> list[Check]:
     ]
 
 
-def _new_full_cluster() -> ClusterSpec:
-    """Return the cluster that `up --full` would create."""
-    return ClusterSpec(
-        data_dirs.home(),
-        privileged=preflight.is_privileged(),
-        rootless_network=ISOLATED,
-        images="always",
-    )
+def _new_cluster() -> ClusterSpec:
+    """Return the cluster that `up` would create."""
+    return ClusterSpec(data_dirs.home(), privileged=preflight.is_privileged())
 
 
 def file_limit() -> Check:

@@ -28,25 +28,17 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         restrictions.append(
             ownership_restriction._replace(fix=f"{ownership_restriction.fix}; then {RESTART}")
         )
-    elif not spec.privileged and spec.images == "always" and not spec.strict:
-        from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
-
-        missing_ids = user_id_restriction(spec)
-        if missing_ids and not namespace_restriction():
-            restrictions.append(missing_ids)
     restrictions += file_system_restrictions(spec)
     yield from (f"Warning: {restriction}" for restriction in restrictions)
 
 
 def pod_notes(spec: ClusterSpec) -> list[str]:
     """Return what the pods of a running cluster lack on this host."""
-    note = rootless_note(spec)
-    # A warning says that pods cannot start at all, which matters more than their limits.
-    if spec.strict and not note.startswith("Warning:"):
-        from . import strict
+    from . import limits
 
-        return strict.limits(spec)
-    return [note] if note else []
+    # That pods cannot start at all matters more than their limits.
+    warning = _start_warning(spec)
+    return [warning] if warning else limits.limits(spec)
 
 
 def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:
@@ -58,47 +50,22 @@ def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:
     return [problem.restriction for problem in file_systems.cluster_problems(spec)]
 
 
-def rootless_note(spec: ClusterSpec) -> str:
-    """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
+def _start_warning(spec: ClusterSpec) -> str:
+    """Return a warning if the host allows neither namespaces nor ptrace, which emulates them."""
     if spec.privileged or not spec.nodes or spec.runtime == "fake":
         return ""
     from pybernetes.linux import rootless_network
 
-    host_network_effect = "share the host's network and have no cluster DNS"
-    network_failure = rootless_network.failure(spec.run)
-    shares_host_network = bool(network_failure) or not spec.has_rootless_network
-    if shares_host_network:
-        from pybernetes.cluster.host_isolation import restart_restriction, with_restart
-        from pybernetes.engine.host import restrictions
+    if spec.has_rootless_network and not rootless_network.failure(spec.run):
+        return ""
+    from pybernetes.cluster.host_isolation import with_restart
+    from pybernetes.engine.host import restrictions
 
-        # If the host forbids namespaces, say so, with a fix that also restarts the cluster.
-        if restriction := restrictions.restriction(network=False):
-            restriction = with_restart(restriction, spec)
-            return _note_without_namespaces(spec, restriction, can_trace=restrictions.can_trace())
-        # The host allows namespaces, but the cluster may have started before it did.
-        if restriction := restart_restriction(spec):
-            return f"Pods have no isolation, because {restriction}"
-    if network_failure:
-        return f"Pods {host_network_effect}: {network_failure}"
-    effects = [f"pods {host_network_effect}"] if shares_host_network else []
-    if spec.images == "auto":
-        effects.append("a container's `command` may run on the host's files")
-    return f"Without --full, {', and '.join(effects)}." if effects else ""
-
-
-def _note_without_namespaces(
-    spec: ClusterSpec, restriction: Restriction, *, can_trace: bool
-) -> str:
-    """Return the note for a host that forbids namespaces.
-
-    `can_trace` says whether the host allows ptrace, with which containers can be emulated.
-    """
-    if can_trace:
-        lacks = "isolation, resource limits or NetworkPolicies"
-        if not spec.has_rootless_network:
-            lacks += " (without --full, also no ports of their own or cluster DNS)"
-        return f"Pods have no {lacks}, because {restriction}"
+    forbidden = restrictions.restriction(network=False)
+    if forbidden is None or restrictions.can_trace():
+        return ""
     effect = (
         "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
     )
+    restriction = with_restart(forbidden, spec)
     return f"Warning: {effect}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."

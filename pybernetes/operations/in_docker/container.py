@@ -144,7 +144,7 @@ class Container:
             restriction = Restriction(
                 f"Docker cannot {arguments[0]} a privileged container: {error}",
                 "use an engine that allows `docker run --privileged`, or on Linux run `pybernetes"
-                " down --purge` and `pybernetes up --full`",
+                " down --purge` and `pybernetes up`",
             )
             raise ClusterError(str(restriction))
 

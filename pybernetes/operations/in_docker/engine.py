@@ -23,7 +23,7 @@ NOT_INSTALLED = Restriction(
 )
 PODMAN = Restriction(
     "the docker command is Podman, which is not supported",
-    "install Docker Engine or Docker Desktop, or on Linux run `pybernetes up --full` instead",
+    "install Docker Engine or Docker Desktop, or on Linux run `pybernetes up` instead",
 )
 
 
@@ -107,5 +107,5 @@ def info_restriction(info: dict[str, list[str]], stderr: str, endpoint: str) -> 
         return Restriction(f"the engine does not respond ({error.rstrip('.')})", fix)
     if "name=rootless" in (info.get("SecurityOptions") or ()):
         cause = "a rootless engine cannot run privileged containers"
-        return Restriction(cause, f"{USE_LOCAL}; or run `pybernetes up --full` without Docker")
+        return Restriction(cause, f"{USE_LOCAL}; or run `pybernetes up` without Docker")
     return None

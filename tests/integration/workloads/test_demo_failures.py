@@ -1,6 +1,7 @@
 """The demo names the cause when it cannot go on, and prints no traceback."""
 
 import re
+import shutil
 import sys
 
 import pytest
@@ -18,7 +19,6 @@ WEB_POD = re.compile(r"guestbook-[a-z0-9]{6,}-[a-z0-9]{5}")
 @pytest.mark.parametrize(
     ("flags", "cause"),
     [
-        (("--runtime=process", "--images=always"), 'cannot pull image "python:3.14-slim"'),
         (("--runtime=process", "--node-cpu=10m"), "cannot be scheduled"),
         (("--runtime=fake",), "starts no programs"),
     ],
@@ -37,11 +37,14 @@ def test_a_wait_that_cannot_succeed_ends_with_its_cause(lab, flags, cause):
 @pytest.mark.timeout(300)
 def test_a_rerun_does_not_report_the_pods_of_the_failed_run(lab):
     machine = lab.add("laptop")
-    machine.pybernetes("up", "--runtime=process", "--images=always")
-    first = machine.attempt(*DEMO, machine.spec.kubeconfig).stderr
+    machine.pybernetes("up", "--runtime=process")
+    # For a cluster that it takes for a remote one, the demo builds no image.
+    kubeconfig = shutil.copy(machine.spec.kubeconfig, machine.directory / "remote")
+    first = machine.attempt(*DEMO, kubeconfig).stderr
+    assert 'cannot pull image "python:3.14-slim"' in first
     # The demo stops at the first pod that fails. One that is still pulling needs no replacement.
     until(lambda: "ContainerCreating" not in machine.kubectl("get", "pods", "--all-namespaces"))
-    second = machine.attempt(*DEMO, machine.spec.kubeconfig).stderr
+    second = machine.attempt(*DEMO, kubeconfig).stderr
     first_pods, second_pods = (set(WEB_POD.findall(output)) for output in (first, second))
     assert first_pods, first
     assert second_pods, second

@@ -4,9 +4,9 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
+from examples.demo_image import shared_libraries
 from tests.support import image_layers
 from tests.support.image_layers import Entry, busybox, folder, layer, link
-from tests.support.python_image import shared_libraries
 
 from .machine import Machine, Word
 

@@ -1,4 +1,4 @@
-"""What this host keeps a strict cluster from doing as Kubernetes does.
+"""What this host or an explicit setting keeps a cluster from doing as Kubernetes does.
 
 `up`, `pybernetes kind` and the pytest plugin name each such limit once, with its fix.
 """
@@ -14,7 +14,6 @@ from pybernetes.machinery.host_restrictions import (
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
     RESTART,
-    USE_FULL,
     USE_ROOT,
     Restriction,
 )
@@ -27,17 +26,20 @@ EARLY_ACCEPT: Final = "connect() to a Service succeeds even if its pod refuses"
 EARLY_ACCEPT_ON_HOST: Final = (
     "connect() from the host to a Service succeeds even if its pod refuses"
 )
+NO_LIMITS: Final = "CPU and memory limits are not enforced"
+HOST_NETWORK_EFFECT: Final = (
+    "pods have no cluster DNS or NetworkPolicies, and other machines can reach their ports"
+)
+ON_HOST_NETWORK: Final = Restriction(
+    "pods share the host's network", f"{RESTART} --rootless-network isolated"
+)
 
 
 def limits(spec: ClusterSpec) -> list[str]:
-    """Return one line for each limit of a running strict cluster."""
+    """Return one line for each limit of a running cluster."""
     if not spec.nodes or spec.runtime == "fake":  # no container runs
         return []
-    lines = []
-    for cause, fix in _restrictions(spec):
-        strict_fix = f"{fix} --strict" if fix == USE_ROOT else fix
-        lines.append(f"{PREFIX}{Restriction(cause, strict_fix)}")
-    return lines
+    return [f"{PREFIX}{restriction}" for restriction in _restrictions(spec)]
 
 
 def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
@@ -45,9 +47,12 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
 
+    if not (spec.privileged or spec.has_rootless_network):
+        yield from _restrictions_on_host_network(spec)
+        return
     if not spec.privileged and not spec.has_private_cluster_ips:
         cause = f"this cluster has the Service range {spec.service_cidr}, which cannot change"
-        new_cluster = Restriction(cause, "pybernetes up --strict --name other")
+        new_cluster = Restriction(cause, "pybernetes up --name other")
         yield new_cluster.with_effect("pods see loopback ClusterIPs")
     if not spec.privileged and rootless_network.failure(spec.run):
         lacks = "pods have no isolation, resource limits, NetworkPolicies or private pod IPs"
@@ -56,8 +61,8 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield _why_no_namespaces(spec).with_effect(effect)
         return
     if no_cgroups := host_isolation.cgroup_restriction():
-        yield no_cgroups.with_effect("CPU and memory limits are not enforced")
-    if not spec.privileged and (no_user_ids := host_isolation.user_id_restriction(spec)):
+        yield no_cgroups.with_effect(NO_LIMITS)
+    if spec.is_rootless_full and (no_user_ids := host_isolation.user_id_restriction(spec)):
         yield no_user_ids.with_effect("pods have no real user IDs")
     if not is_bridge_filtered():
         yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
@@ -70,16 +75,31 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
 
 
+def _restrictions_on_host_network(spec: ClusterSpec) -> Iterator[Restriction]:
+    from pybernetes.cluster import host_isolation
+
+    yield ON_HOST_NETWORK.with_effect(HOST_NETWORK_EFFECT)
+    restriction: Restriction | None
+    if forbidden := host_isolation.namespace_restriction():
+        restriction = host_isolation.with_restart(forbidden, spec)
+    else:  # the cluster may have started before the host allowed namespaces
+        restriction = host_isolation.restart_restriction(spec)
+    if restriction:
+        yield restriction.with_effect("pods have no isolation or resource limits")
+    elif no_cgroups := host_isolation.cgroup_restriction():
+        yield no_cgroups.with_effect(NO_LIMITS)
+
+
 def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     """Return why the nodes of a cluster with a pod network have no networks of their own."""
     from pybernetes.cluster import host_isolation
 
     if spec.machine or spec.api_address != LOOPBACK:
         cause = "other machines can join this cluster"
-        return Restriction(cause, "pybernetes up --strict --name other")
+        return Restriction(cause, "pybernetes up --name other")
     if spec.privileged and spec.runtime != "process":
         cause = "only the process runtime gives each node a network"
-        return Restriction(cause, "pybernetes up --strict --runtime process --name other")
+        return Restriction(cause, "pybernetes up --runtime process --name other")
     if no_routing := host_isolation.routing_restriction():
         return no_routing
     return Restriction("an earlier version has started this cluster", RESTART)
@@ -101,7 +121,7 @@ def connect_restriction(spec: ClusterSpec) -> Restriction | None:
     from pybernetes.linux import rootless_network
 
     if not (spec.privileged or spec.has_rootless_network):
-        return Restriction("pods share the host's network", USE_FULL).with_effect(EARLY_ACCEPT)
+        return ON_HOST_NETWORK.with_effect(EARLY_ACCEPT)
     if not spec.privileged and rootless_network.failure(spec.run):
         return _why_no_namespaces(spec).with_effect(EARLY_ACCEPT)
     if (spec.data_dir / "proxy" / NO_RAW_SOCKETS_MARKER).exists():
