@@ -374,6 +374,8 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
         *_only_if(spec.machine, "--endpoint-reconciler-type=lease"),
+        # a kind config has the roles and other labels of its nodes
+        *_only_if(not spec.kind_nodes, f"--control-plane-node={spec.node_name(1)}"),
         *node_timeouts.apiserver_flags(spec),
         f"--node-faults={spec.faults}",
         f"--component-endpoints={','.join(components)}",

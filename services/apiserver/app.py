@@ -56,6 +56,7 @@ async def start(
     tasks.create_task(base.etcd.watches.report(servers.rpc.health), name="stale-watches")
 
     background.start_cluster_trust(base)
+    background.start_control_plane_node(base)
     background.start_aggregator(base, writes.registry, servers)
     background.start_expiry(base, servers.recorder)
     # `withdraw`, if there is one, removes the server's endpoints again.

@@ -135,6 +135,9 @@ class Config(FlowControlOptions):
         "endpoints of the `kubernetes` Service: master-count (this server only), lease (all live"
         " servers; use it when several share a store) or none",
     )
+    control_plane_node: str = option(
+        "", "Node that gets the label node-role.kubernetes.io/control-plane when it registers"
+    )
     default_toleration_s: int = option(
         waits.TOLERATION_S,
         "default tolerationSeconds for the not-ready and unreachable node taints",

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import Final
 
-from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.api.core_v1 import Secret
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
@@ -20,7 +20,6 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.tls import status_ssl_context
 from pybernetes.logs import get_logger
-from pybernetes.machinery import well_known
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
@@ -65,7 +64,6 @@ async def start(
     servicer = Service(spec, client, store, roster_informer)
     rpc, shutdown_handle = await _listen(spec, servicer, tasks, servicer.wake)
     tasks.create_task(roster_informer.run(), name="roster")
-    tasks.create_task(_label_node(client, spec.machine), name="label")
     tasks.create_task(servicer.keep_fencing(), name="fencing")
     tasks.create_task(servicer.record_new_nodes(), name="new-nodes")
 
@@ -131,26 +129,6 @@ async def _listen(
         await rpc.drain(DRAIN_S)
 
     return rpc, run.Service(drain)
-
-
-async def _label_node(client: ObjectsClient, name: str) -> None:
-    """Keep the role label on this machine's Node; a node may not set that label itself."""
-    nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
-    role_label = well_known.CONTROL_PLANE_ROLE
-    changed = asyncio.Event()
-    nodes.add_handler(lambda _old, _new: changed.set())
-    async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(nodes.run())
-        while True:
-            await changed.wait()
-            changed.clear()
-            if any(role_label not in node.metadata.labels for node in nodes.list()):
-                try:
-                    await client.patch(Node, name, {"metadata": {"labels": {role_label: ""}}})
-                except ApiError as error:
-                    log.warning("cannot label the Node", error=error.message)
-                    await asyncio.sleep(RETRY_MAX_S)
-                    changed.set()
 
 
 async def _register(servicer: Service) -> None:

@@ -15,6 +15,7 @@ from ..controllers.aggregation.parts import Parts
 from ..controllers.bootstrap import Bootstrap, SystemObjects
 from ..controllers.cluster_trust import ClusterTrust
 from ..controllers.component_services import publish
+from ..controllers.control_plane_node import ControlPlaneNode
 from ..controllers.crds import Definitions
 from ..controllers.default_roles import DefaultRoles
 from ..controllers.housekeeping import restart_on_error, skip_on_error
@@ -121,6 +122,15 @@ def start_cluster_trust(base: Foundation) -> None:
         options=base.config,
     )
     _start_supervised(base, "cluster-trust", trust.run)
+
+
+def start_control_plane_node(base: Foundation) -> None:
+    """Start labeling the Node of this machine, if it has one."""
+    name = base.config.control_plane_node
+    if not name or base.worker.number > 1:
+        return
+    node = ControlPlaneNode(name, base.served, base.system_registry, base.caches)
+    _start_supervised(base, "control-plane-node", node.run)
 
 
 def start_aggregator(base: Foundation, registry: Registry, servers: Servers) -> None:
