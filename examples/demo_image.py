@@ -8,8 +8,8 @@ import sysconfig
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
+from pybernetes.linux.temporary import temporary_directory
 from pybernetes.operations.faults import service_faults
 
 VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
@@ -24,12 +24,12 @@ SKIPPED = re.compile(
 
 def build_image(data_dir: Path) -> str:
     """Build the image for the nodes of a cluster, and return its name. Raises ClusterError."""
-    with TemporaryDirectory() as context:
-        with tarfile.open(Path(context, "python.tar"), "w") as archive:
+    with temporary_directory(prefix="pybernetes-demo-") as context:
+        with tarfile.open(context / "python.tar", "w") as archive:
             add_python(archive)
         dockerfile = f"FROM scratch\nADD python.tar /\nENV {' '.join(ENV)}\n"
-        Path(context, "Dockerfile").write_text(dockerfile)
-        service_faults.run("build", f"--data-dir={data_dir}", f"--tag={IMAGE}", context)
+        (context / "Dockerfile").write_text(dockerfile)
+        service_faults.run("build", f"--data-dir={data_dir}", f"--tag={IMAGE}", str(context))
     return IMAGE
 
 

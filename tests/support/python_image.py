@@ -1,12 +1,12 @@
 """Builds an image with Python, for tests on machines without a registry."""
 
 import io
+import shutil
 import subprocess
 import tarfile
+from pathlib import Path
 
 from examples.demo_image import ENV, add_python
-
-from .image_layers import busybox_program
 
 IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
@@ -37,8 +37,10 @@ def python_layer() -> bytes:
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w", format=tarfile.GNU_FORMAT) as tar:
         add_python(tar)
-        tar.add(busybox_program().resolve(), "bin/busybox")
-        links = {"python3": "/usr/local/bin/python3", "sh": "busybox", "tar": "busybox"}
+        links = {"python3": "/usr/local/bin/python3"}
+        if busybox := shutil.which("busybox"):  # the quick tests need no shell
+            tar.add(Path(busybox).resolve(), "bin/busybox")
+            links |= {"sh": "busybox", "tar": "busybox"}
         for name, target in links.items():
             link = tarfile.TarInfo(f"bin/{name}")
             link.type = tarfile.SYMTYPE

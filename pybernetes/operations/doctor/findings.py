@@ -1,8 +1,8 @@
 """Adds what only the host knows to the findings of `pybernetes why`, for a local cluster.
 
 These are firewall rules and routes that block pods, and hints for typical errors in a container's
-log. Many of those come from a rootless cluster with other settings than the defaults: its pods share
-the host's network, have one user ID, and may run on the host's files.
+log. Many of those come from a rootless cluster with other settings than the defaults: its pods
+share the host's network, have one user ID, and may run on the host's files.
 """
 
 import re

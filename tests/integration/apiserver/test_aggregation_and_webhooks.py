@@ -165,7 +165,7 @@ def api_service(group: str, namespace: str) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory() as up:
+    with pyb_factory(images="never") as up:
         yield up
 
 

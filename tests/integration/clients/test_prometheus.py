@@ -370,7 +370,7 @@ def test_the_store_is_scraped_without_credentials(
 def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
     """A dedicated cluster, so that no other test's pods affect the counters."""
     require("root")
-    with pyb_factory.in_processes(nodes=1, runtime="process") as up:
+    with pyb_factory.in_processes(images="never") as up:
         yield LocalCluster.of(up.spec)
 
 

@@ -59,7 +59,7 @@ def is_restarted(pod) -> bool:
 
 
 def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_factory) -> None:
-    pyb = pyb_factory.in_processes().namespace()
+    pyb = pyb_factory.in_processes(images="never").namespace()
     spec = pyb.cluster.spec
     assert spec is not None
     cluster = LocalCluster.of(spec)
@@ -102,7 +102,7 @@ def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_facto
     assert not spec.data_dir.exists()
 
 
-@pytest.mark.pybernetes(nodes=1)
+@pytest.mark.pybernetes(images="never")
 def test_services_in_the_tests_process_run_a_pod(pyb: Pyb) -> None:
     pyb.apply(WEB)
     pyb.wait("pod", "web", "Ready", timeout_s=WAIT_S)

@@ -171,7 +171,7 @@ def test_a_pod_on_the_hosts_files_has_its_volume(pyb_factory) -> None:
     mounts = [{"name": "page", "mountPath": "/srv/no/such/directory"}]
     main = {"name": "main", "image": "none", "command": ["sleep", "900"], "volumeMounts": mounts}
     spec = {"containers": [main], "volumes": [{"name": "page", "configMap": {"name": "page"}}]}
-    with pyb_factory(nodes=1) as cluster:
+    with pyb_factory(images="never") as cluster:
         pyb = cluster.namespace()
         pyb.apply(WORKLOADS.partition("---")[0])
         pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec})

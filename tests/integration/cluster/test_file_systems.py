@@ -129,7 +129,7 @@ def test_up_and_load_warn_that_owners_are_lost(user):
     create(user.home / "data", user.networks)
     with remounted(user.home, LIKE_NFS):
         try:
-            up_output = user.up("--full", "--runtime=process")
+            up_output = user.up("--runtime=process")
             load = attempt(*user.prefix, PYBERNETES, "load", "box.tar")
         finally:
             user.run("down")

@@ -31,7 +31,7 @@ def failing(name):
 def test_limits_are_explained_and_the_cluster_is_told_to_restart(pyb_factory):
     with rootless_user() as user:
         user.set_subordinate_ids(0)
-        user.up("--full")
+        user.up()
         user.load(archive("box:1", busybox()))
         user.run("down")
         up = (PYBERNETES, "up", f"--owner={os.getpid()}")

@@ -23,7 +23,7 @@ HOUR_S = 3600
 
 @pytest.fixture(scope="module")
 def dedicated(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory() as cluster:
+    with pyb_factory(images="never") as cluster:
         yield cluster
 
 

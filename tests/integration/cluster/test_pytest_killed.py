@@ -33,7 +33,7 @@ def test_dedicated(pyb):
     die_with_a_pod(pyb)
 
 def test_copy(pyb_factory):
-    snapshot = pyb_factory().namespace().snapshot()
+    snapshot = pyb_factory(images="never").namespace().snapshot()
     die_with_a_pod(pyb_factory.restore(snapshot).namespace())
 """
 

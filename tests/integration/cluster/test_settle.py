@@ -21,7 +21,7 @@ SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 @pytest.fixture(scope="module")
 def local(pyb_factory: Clusters) -> Iterator[LocalCluster]:
     """A dedicated cluster, because these tests create objects that never settle."""
-    with pyb_factory.in_processes(nodes=2) as up:
+    with pyb_factory.in_processes(nodes=2, images="never") as up:
         yield LocalCluster.of(up.spec)
 
 

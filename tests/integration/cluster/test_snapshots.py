@@ -242,7 +242,7 @@ import pytest
 
 @pytest.fixture(scope="module")
 def web(pyb_factory):
-    with pyb_factory() as cluster:
+    with pyb_factory(images="never") as cluster:
         pyb = cluster.namespace()
         pyb.apply(WEB)
         pyb.wait("deployment", "web", "Available")

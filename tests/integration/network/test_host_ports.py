@@ -33,7 +33,7 @@ ECHO = [
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(nodes=2) as started:
+    with pyb_factory(nodes=2, images="never") as started:
         yield started
 
 

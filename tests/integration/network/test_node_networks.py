@@ -69,7 +69,7 @@ def lab(request, tmp_path_factory, pyb_factory: Clusters) -> Iterator[Lab]:
     with ExitStack() as stack:
         if request.param == "rootless":
             user = stack.enter_context(rootless_user())
-            user.up("--strict", "--nodes=2")
+            user.up("--nodes=2")
             user.load(image)
             lab = Lab(user.home / "data", user.run)
         else:

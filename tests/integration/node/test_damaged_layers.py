@@ -196,7 +196,7 @@ def test_a_privileged_cluster_does_not_reuse_the_layers_of_a_traced_one(tmp_path
 
 def test_lost_subordinate_ids_are_reported_and_a_purge_can_be_repeated() -> None:
     with rootless_user() as user:
-        user.up("--full", "--runtime=process")
+        user.up("--runtime=process")
         volume = user.spec.data_dir / "nodes/node-1/local-volumes/pv"
         run(*user.prefix, "mkdir", "-p", volume / "db")
         (volume / "db/file").touch()

@@ -37,7 +37,7 @@ def small_node(
     file.write_text(json.dumps(settings))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYBERNETES_NODEAGENT_CONFIG", str(file))
-        with pyb_factory.in_processes() as cluster:
+        with pyb_factory.in_processes(images="never") as cluster:
             yield LocalCluster.of(cluster.spec)
 
 

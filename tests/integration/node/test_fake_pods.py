@@ -192,5 +192,5 @@ def test_rules_follow_the_clock(pyb_factory: Clusters) -> None:
 
 def test_real_runtime_is_refused(pyb_factory: Clusters) -> None:
     refused = pytest.raises(ValueError, match=r'runtime="fake".*runs its pods with process')
-    with pyb_factory() as cluster, cluster.namespace() as pyb, refused:
+    with pyb_factory(images="never") as cluster, cluster.namespace() as pyb, refused:
         pyb.pods.set(ready="never")

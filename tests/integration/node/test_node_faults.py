@@ -149,7 +149,7 @@ def two_nodes(request, tmp_path_factory):
     with ExitStack() as stack:
         if kind == "rootless":
             user = stack.enter_context(rootless_user())
-            user.up("--full", "--nodes=2")
+            user.up("--nodes=2")
             user.load(image)
             cluster = Cluster(user.spec.data_dir, (), user.prefix)
         else:

@@ -42,7 +42,7 @@ def pod(name: str, *command: str, **resources: Any) -> dict[str, Any]:
 @pytest.fixture(scope="module")
 def sized(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
     require("root")
-    with pyb_factory.in_processes(node_cpu=1, node_memory="1Gi") as cluster:
+    with pyb_factory.in_processes(node_cpu=1, node_memory="1Gi", images="never") as cluster:
         local = LocalCluster.of(cluster.spec)
         if reason := node(local)["metadata"]["annotations"].get(SIZE_NOT_ENFORCED):
             pytest.skip(reason)
@@ -157,7 +157,7 @@ def test_marker_sets_the_capacity(pyb: Pyb) -> None:
     assert (capacity["cpu"], capacity["memory"]) == ("500m", "1Gi")
 
 
-@pytest.mark.pybernetes(node_memory="192Mi")
+@pytest.mark.pybernetes(node_memory="192Mi", images="never")
 def test_node_without_cgroups_evicts_a_pod_that_exceeds_its_memory(pyb: Pyb) -> None:
     manifest = pod("large", "python3", "-c", HOLD, "120")
     del manifest["spec"]["containers"][0]["volumeMounts"]

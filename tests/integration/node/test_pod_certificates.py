@@ -54,7 +54,7 @@ while True:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory, kubectl) -> Iterator[LocalCluster]:
-    with pyb_factory.in_processes(kubernetes_version="1.37", runtime="process") as up:
+    with pyb_factory.in_processes(kubernetes_version="1.37", images="never") as up:
         yield LocalCluster.of(up.spec)
 
 

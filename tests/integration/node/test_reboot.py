@@ -117,7 +117,7 @@ def node(request, tmp_path):
     with ExitStack() as stack:
         if kind.startswith("rootless"):
             user = stack.enter_context(rootless_user())
-            user.up("--full" if kind == "rootless-full" else "--images=never")
+            user.up( if kind == "rootless-full" else "--images=never")
             if kind == "rootless-full":
                 user.load(archive(IMAGE, busybox(), Env=["PATH=/bin"]))
             yield Cluster(user.spec.data_dir, (), user.prefix)

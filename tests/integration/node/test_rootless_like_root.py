@@ -80,7 +80,7 @@ def clusters(
     """The root cluster and the rootless one."""
     path = tmp_path_factory.mktemp("images") / "image.tar"
     with rootless_user() as user, pyb_factory.in_processes(images="always") as root:
-        user.up("--full")
+        user.up()
         for name, image_user in IMAGES.items():
             config = {"User": image_user, "Env": ["PATH=/bin"], "Volumes": {"/srv/declared": {}}}
             path.write_bytes(archive(name, busybox(), FILES, ABOVE, **config))

@@ -87,7 +87,7 @@ def started(user: RootlessUser, factory: Clusters, *flags: str) -> Iterator[Pyb]
 @pytest.fixture(scope="module")
 def user() -> Iterator[RootlessUser]:
     with rootless_user() as user:
-        user.up("--full")
+        user.up()
         user.load(app_image())
         yield user
 

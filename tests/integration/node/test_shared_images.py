@@ -231,7 +231,7 @@ async def test_an_image_volume_keeps_its_replaced_image_across_a_restart(tmp_pat
 
 def test_a_user_prunes_the_files_of_subordinate_ids_without_a_cluster() -> None:
     with rootless_user() as user:
-        user.up("--full", "--runtime=process")
+        user.up("--runtime=process")
         user.load(
             archive("app:1", layer(folder("own", 0o700, 7), Entry("own/a", bytes(MB), owner=7)))
         )

@@ -79,7 +79,7 @@ spec: {selector: {app: alerts}, ports: [{port: 9093}]}
 @pytest.fixture(scope="module")
 def user() -> Iterator[RootlessUser]:
     with rootless_user() as user:
-        user.up("--full", "--nodes=2")
+        user.up("--nodes=2")
         yield user
 
 

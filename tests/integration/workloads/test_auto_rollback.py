@@ -25,7 +25,7 @@ pytestmark = pytest.mark.timeout(400)
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
-    with pyb_factory.in_processes(nodes=1, runtime="process") as started:
+    with pyb_factory.in_processes(images="never") as started:
         yield started
 
 

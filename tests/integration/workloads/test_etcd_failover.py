@@ -85,7 +85,7 @@ spec:
 @pytest.fixture(scope="module")
 def user() -> Iterator[RootlessUser]:
     with rootless_user() as user:
-        user.up("--strict", "--nodes=3")
+        user.up("--nodes=3")
         debian_images.write_context(user.home / "etcd", "etcd", "etcdctl")
         user.run("build", "--tag=etcd:debian", "etcd")
         yield user

@@ -65,7 +65,7 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     periods.
     """
     controllers = ["*", *(f"-{name}" for name in AUTOSCALING)]
-    with pyb_factory(controllers=controllers) as started:
+    with pyb_factory(controllers=controllers, images="never") as started:
         yield started
 
 

@@ -78,24 +78,22 @@ def test_the_targets_for_faults_pass_text_on_unchanged(
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(
-    ("arguments", "exists", "networks"),
+    ("arguments", "exists", "images"),
     [
         ("demo", False, ["$"]),  # a command substitution, which asks the host
         ("demo", True, []),
-        ("demo ROOTLESS_NETWORK=host", False, ["host"]),
-        ("demo RUNTIME=docker", False, []),
-        ("demo STRICT=1", False, []),
+        ("demo IMAGES=never", False, ["never"]),
         ("up", False, []),
     ],
 )
-def test_only_the_user_or_a_new_demo_cluster_sets_the_rootless_network(
-    tmp_path: Path, arguments: str, exists: bool, networks: list[str]
+def test_only_the_user_or_a_new_demo_cluster_sets_the_use_of_images(
+    tmp_path: Path, arguments: str, exists: bool, images: list[str]
 ) -> None:
     if exists:
         (tmp_path / "cluster.json").touch()
     env = {"PATH": os.environ["PATH"], "PYBERNETES_DATA_DIR": str(tmp_path)}
     commands = run("make", "--dry-run", "-C", ROOT, *arguments.split(), env=env)
-    assert re.findall(r"--rootless-network (\$|\w+)", commands) == networks
+    assert re.findall(r"--images (\$|\w+)", commands) == images
 
 
 def plan(checkout: Path, *arguments: str) -> str:

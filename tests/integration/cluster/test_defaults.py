@@ -1,4 +1,4 @@
-"""`--strict` in `up`, `status`, `list`, copies and kind, and the limits that `up` names."""
+"""The default settings in `up`, `status`, `list`, copies and kind, and the limits of a host."""
 
 import json
 
@@ -21,7 +21,7 @@ def succeeded(result):
 
 
 @pytest.mark.needs("root", "setpriv")
-def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):  # noqa: F811
+def test_the_defaults_are_shown_copied_and_changed_only_after_down(as_user):  # noqa: F811
     def is_strict(flag=""):
         return json.loads(succeeded(as_user(f"pybernetes status --json {flag}")))["strict"]
 
@@ -30,7 +30,7 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
         assert result.returncode == 1
         return result.stderr
 
-    output = succeeded(as_user("pybernetes up --strict"))
+    output = succeeded(as_user("pybernetes up"))
     assert len(limits(output)) == len({*limits(output)})
     assert any("connect() from the host" in line for line in limits(output))
     assert sum("cannot switch users" in line for line in output.splitlines()) == 1
@@ -39,12 +39,11 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
     assert "Strict:       yes" in as_user("pybernetes status").stdout
     assert json.loads(as_user("pybernetes list --json").stdout)[0]["strict"]
     assert "--no-strict: this cluster is running with --strict; run" in refused("--no-strict")
-    assert "--images never is not possible in a strict cluster" in refused("--images never")
+    assert "this cluster is running with always" in refused("--images never")
 
     succeeded(as_user("pybernetes save saved.tar; pybernetes down; pybernetes up"))
     assert is_strict()
     try:
-        assert "is not possible" in refused("--name copy --from saved.tar --images auto")
         assert limits(succeeded(as_user("pybernetes up --name copy --from saved.tar")))
         assert is_strict("--name copy")
     finally:
@@ -56,6 +55,20 @@ def test_strict_is_remembered_shown_copied_and_changed_only_after_down(as_user):
 
 
 @pytest.mark.needs("root", "setpriv")
+def test_strict_gives_a_cluster_all_defaults_unless_other_flags_are_given(as_user):  # noqa: F811
+    def settings_after(flags):
+        succeeded(as_user(f"pybernetes up {flags} && pybernetes down"))
+        saved = json.loads(succeeded(as_user("cat $(find . -name cluster.json)")))
+        return saved["strict"], saved["images"], saved["rootless_network"]
+
+    old_flags = "--no-strict --images auto --rootless-network host"
+    assert settings_after(old_flags) == (False, "auto", "host")
+    assert settings_after("") == (False, "auto", "host")
+    assert settings_after("--strict --images never") == (True, "never", "isolated")
+    assert settings_after("--strict") == (True, "always", "isolated")
+
+
+@pytest.mark.needs("root", "setpriv")
 def test_fake_pods_have_no_limits_and_no_strict_ends_the_setting(as_user):  # noqa: F811
     assert limits(succeeded(as_user("pybernetes up --strict --runtime fake"))) == []
     succeeded(as_user("pybernetes down; pybernetes up --no-strict"))
@@ -64,15 +77,14 @@ def test_fake_pods_have_no_limits_and_no_strict_ends_the_setting(as_user):  # no
 
 
 @pytest.mark.needs("root", "setpriv")
-def test_kind_takes_the_setting_from_a_variable(as_user):  # noqa: F811
+@pytest.mark.parametrize(("variable", "shown"), [("", "yes"), ("PYBERNETES_KIND_STRICT=0", "no")])
+def test_kind_is_strict_unless_a_variable_says_otherwise(as_user, variable, shown):  # noqa: F811
     create = "pybernetes kind create cluster --kubeconfig config"
     assert "must be true or false" in as_user(f"PYBERNETES_KIND_STRICT=yes {create}").stderr
-    contradiction = as_user(f"PYBERNETES_KIND_STRICT=true PYBERNETES_KIND_IMAGES=never {create}")
-    assert "--images never is not possible in a strict cluster" in contradiction.stderr
     try:
-        result = as_user(f"PYBERNETES_KIND_STRICT=true {create}")
+        result = as_user(f"{variable} {create}")
         assert (result.returncode, bool(limits(result.stderr))) == (0, True), result.stderr
-        assert "Strict:       yes" in as_user("pybernetes status --name kind-kind").stdout
+        assert f"Strict:       {shown}" in as_user("pybernetes status --name kind-kind").stdout
     finally:
         as_user("pybernetes kind delete cluster --kubeconfig config")
 
@@ -81,7 +93,7 @@ def test_kind_takes_the_setting_from_a_variable(as_user):  # noqa: F811
 def test_up_and_doctor_say_so_while_the_proxy_has_no_raw_sockets(lab):
     machine = lab.add("laptop")
     without_raw = ("setpriv", "--bounding-set=-net_raw", "--inh-caps=-net_raw")
-    up = (machine.bin / "pybernetes", "up", "--strict", "--runtime=process")
+    up = (machine.bin / "pybernetes", "up", "--runtime=process")
     assert any("raw sockets" in line for line in limits(machine.run(*without_raw, *up)))
     doctor = machine.attempt(machine.bin / "pybernetes", "doctor", "--json")
     assert checks(doctor)["connect"]["status"] == "warning"
@@ -95,7 +107,7 @@ def test_nodes_keep_the_hosts_network_where_sysctls_are_read_only(tmp_path):
         ip link set lo up
         mount --bind -o ro /proc/sys /proc/sys
         trap '"$0" down --purge "$1"' EXIT
-        "$0" up --strict --runtime process "$1"
+        "$0" up --runtime process "$1"
     """
     command = ("unshare", "--net", "--mount", "sh", "-ec", script)
     output = run(*command, PYBERNETES, f"--data-dir={tmp_path / 'data'}")
