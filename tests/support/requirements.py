@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.primitives.dataclass import dataclass
+from tests.support.paths import ROOT
 
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
@@ -81,6 +82,12 @@ def _has_grpc_go() -> bool:
     )
 
 
+def _has_git_history() -> bool:
+    is_clone = (ROOT / ".git").exists()  # another repository may enclose an sdist
+    is_shallow = _output("git", "-C", str(ROOT), "rev-parse", "--is-shallow-repository")
+    return is_clone and is_shallow == "false\n"
+
+
 def _oracle(module: str) -> Requirement:
     """Return the requirement of a library that pyproject.toml leaves out for lack of a wheel."""
     return Requirement(
@@ -115,6 +122,9 @@ REQUIREMENTS = {
         "start dockerd",
         check=lambda: _output("docker", "version") is not None,
         implies=("root", "busybox"),
+    ),
+    "git-history": Requirement(
+        advice="use a git clone, and `git fetch --unshallow`", check=_has_git_history
     ),
     "fish": Requirement("fish"),
     "zsh": Requirement("zsh"),

@@ -3,11 +3,13 @@
 import os
 import subprocess
 import sys
-from functools import cache
+import tomllib
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 from tests.support.paths import ROOT
 from tests.support.requirements import OLD_PYTHON, require
@@ -15,26 +17,30 @@ from tests.support.requirements import OLD_PYTHON, require
 UV = (sys.executable, "-m", "uv", "-q")
 
 
+def python_for(source: Path) -> Path:
+    """Return Python 3.11 if a release supports it, so that an upgrade changes the interpreter."""
+    project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
+    if "3.11" not in SpecifierSet(project["requires-python"]):
+        return Path(sys.executable)
+    require("python3.11")
+    return OLD_PYTHON
+
+
 @pytest.fixture(scope="module")
 def install():
-    """A function that installs a release once, and returns the directory of its programs.
-
-    The releases get the oldest Python that they supported, so an upgrade changes the interpreter.
-    """
-    require("python3.11")
+    """A function that installs a release once, and returns the directory of its programs."""
+    require("git-history")
 
     @cache
     def programs(name):
         (directory := Path(public, name)).mkdir()
         source = directory / "source"
         venv = directory / "venv"
-        for command in (
-            ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
-            ("tar", "-xf", "source.tar"),
-            (*UV, "venv", "--python", OLD_PYTHON, venv),
-            (*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
-        ):
-            subprocess.run(command, cwd=directory, check=True)
+        run = partial(subprocess.run, cwd=directory, check=True)
+        run(("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name))
+        run(("tar", "-xf", "source.tar"))
+        run((*UV, "venv", "--python", python_for(source), venv))
+        run((*UV, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source))
         return venv / "bin"
 
     with TemporaryDirectory() as public:

@@ -4,13 +4,13 @@ import pytest
 
 from tests.support.machines.clusters import IMAGE, form_cluster, load_busybox
 
-from .test_upgrade_from_release import EIGHTH, SEVENTH
+from .test_upgrade_from_release import EIGHTH, NINTH, SEVENTH
 
 pytestmark = [pytest.mark.needs("busybox", "package-index"), pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize("transport", ["h2", "grpcio"])
-@pytest.mark.parametrize("release", [SEVENTH, EIGHTH])
+@pytest.mark.parametrize("release", [SEVENTH, EIGHTH, NINTH])
 def test_old_and_new_machines_work_together(lab, install, release, transport):
     machines = [lab.add(name) for name in ("one", "two", "three")]
     first = machines[0]

@@ -43,6 +43,8 @@ FIFTH = "ea09d1b6"
 SIXTH = "8cfc2080"
 SEVENTH = "d19a662b"
 EIGHTH = "946388f5d"
+NINTH = "252dd8142"
+"""Release 0.6.0, the last whose default cluster was not strict."""
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -296,7 +298,7 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 
 @pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
 @pytest.mark.parametrize(
-    "release", [FIFTH, SIXTH, SEVENTH, pytest.param(EIGHTH, marks=pytest.mark.core)]
+    "release", [FIFTH, SIXTH, SEVENTH, EIGHTH, pytest.param(NINTH, marks=pytest.mark.core)]
 )
 def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, release, is_root):
     machine = lab.add("one")
@@ -349,7 +351,7 @@ def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, relea
 
 
 @pytest.mark.parametrize("mode", ["root", "user", "traced"])
-@pytest.mark.parametrize("release", [SIXTH, SEVENTH, EIGHTH])
+@pytest.mark.parametrize("release", [SIXTH, SEVENTH, EIGHTH, NINTH])
 def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, release, mode):
     machine = lab.add("one")
     script = "echo mine >/tmp/file; trap 'exit 7' TERM; echo started; sleep 3600 & wait"
@@ -423,7 +425,7 @@ def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, insta
             machine.run(*new, "down", "--purge")
 
 
-@pytest.mark.parametrize("release", [SIXTH, EIGHTH])
+@pytest.mark.parametrize("release", [SIXTH, EIGHTH, NINTH])
 def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install, release):
     def versions():
         """Return every resourceVersion, once the controllers and the scheduler have caught up."""
@@ -452,7 +454,8 @@ def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install, release):
     before = versions()
     assert "The package has changed" in machine.pybernetes("up")
     after = versions()  # a release may add built-in roles
-    del before["ClusterRole", None, "system:aggregated-metrics-reader"]  # it has been renamed
+    if release != NINTH:
+        del before["ClusterRole", None, "system:aggregated-metrics-reader"]  # it has been renamed
     assert {key: after.get(key) for key in before} == before
 
 

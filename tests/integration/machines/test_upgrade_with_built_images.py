@@ -11,7 +11,7 @@ from tests.support.rootless_user import rootless_user
 from tests.support.unprivileged import IMITATED
 from tests.support.waiting import until
 
-from .test_upgrade_from_release import EIGHTH, SEVENTH
+from .test_upgrade_from_release import EIGHTH, NINTH, SEVENTH
 
 pytestmark = [
     pytest.mark.invariant,
@@ -54,7 +54,7 @@ def pod(name, image):
 @pytest.mark.parametrize(
     "mode", ["root", "rootless", pytest.param("traced", marks=pytest.mark.core)]
 )
-@pytest.mark.parametrize("release", [SEVENTH, EIGHTH])
+@pytest.mark.parametrize("release", [SEVENTH, EIGHTH, NINTH])
 def test_a_built_image_and_a_volume_outlast_an_upgrade_and_a_copy(lab, install, release, mode):
     machine = lab.add("one")
     old_bin = install(release)
@@ -121,14 +121,14 @@ def test_a_built_image_and_a_volume_outlast_an_upgrade_and_a_copy(lab, install, 
         pybernetes("down", "--purge")
 
 
-@pytest.mark.core
-def test_an_image_that_was_built_without_a_cluster_outlasts_an_upgrade(lab, install):
+@pytest.mark.parametrize("release", [EIGHTH, pytest.param(NINTH, marks=pytest.mark.core)])
+def test_an_image_that_was_built_without_a_cluster_outlasts_an_upgrade(lab, install, release):
     machine = lab.add("one")
     context = machine.directory / "context"
     context.mkdir()
     (context / "root.tar").write_bytes(busybox())
     (context / "Dockerfile").write_text("FROM scratch\nADD root.tar /\nENV PATH=/bin WORD=kept\n")
-    machine.pybernetes("build", "--tag=own:1", context, bin=install(EIGHTH))
+    machine.pybernetes("build", "--tag=own:1", context, bin=install(release))
 
     assert "own:1" in machine.pybernetes("images")
     machine.pybernetes("up", RUNTIME, "--images=always")
