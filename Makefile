@@ -69,7 +69,7 @@ MYPY_WORKERS ?= auto
 # What `make coverage` runs; `tests` is all of `make test`, and the core.
 TESTS ?= tests/unit tests/property tests/simulation tests/conformance
 
-.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos interruptions robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
+.PHONY: help setup clients upgrade proto fmt lint check test unit integration chaos interruptions robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -106,9 +106,6 @@ upgrade: setup  ## upgrade all dependencies and rewrite constraints.txt
 proto: setup  ## regenerate pybernetes/rpc, pybernetes/api and the descriptors from protos/
 	bash tools/genproto.sh
 	$(BIN)/python tools/genkube.py
-
-proto-release: setup  ## at a release: record protos/, so that later changes must stay compatible
-	$(BIN)/python tools/released_protos.py --release
 
 .PHONY: docs
 docs: setup  ## build the manual as a site, in dist/site

@@ -29,7 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests install released commits
+          fetch-depth: 0 # the upgrade tests and the check of the protos read released commits
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -25,7 +25,6 @@ implementation is used. Of several servers, `connector.py` picks one, and fails 
 responding.
 """
 
-from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -35,15 +34,10 @@ if TYPE_CHECKING:
     from .channel import Channel
     from .server import Server, unexpected
 
-__all__ = ["Channel", "Limits", "Server", "light", "unexpected"]
+__all__ = ["Channel", "Limits", "Server", "unexpected"]
 
 _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server"}
 """The module of each name that is imported on first use: grpc.aio must work without ngh2."""
-
-
-def light[Handler: Callable[..., Any]](handler: Handler) -> Handler:
-    """Return the handler unchanged. Deprecated: every handler runs in a task of its own."""
-    return handler
 
 
 def load() -> None:

@@ -16,10 +16,10 @@ from typing import Any, Protocol
 
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind
-from pybernetes.client.workqueue import WorkQueue
 from pybernetes.client.writes import Writes
 from pybernetes.component.clock import Clock
 from pybernetes.component.rpc.progress import Blocked, Progress
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.primitives.dataclass import dataclass

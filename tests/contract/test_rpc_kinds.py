@@ -8,7 +8,6 @@ from typing import Any
 import grpc
 import pytest
 
-from pybernetes.transport import light
 from tests.support.grpc_pairs import MESSAGE_BYTES_MAX, SERVICE, Pairing
 
 Code = grpc.StatusCode
@@ -51,7 +50,6 @@ async def mirror_by_read(requests: Any, context: Any) -> None:
 
 HANDLERS: dict[str, Any] = {
     "Echo": grpc.unary_unary_rpc_method_handler(echo),
-    "LightEcho": grpc.unary_unary_rpc_method_handler(light(echo)),
     "Split": grpc.unary_stream_rpc_method_handler(split),
     "Join": grpc.stream_unary_rpc_method_handler(join),
     "Mirror": grpc.stream_stream_rpc_method_handler(mirror),
@@ -79,10 +77,9 @@ async def read_all(call: Any) -> list[bytes]:
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("method", ["Echo", "LightEcho"])
-async def test_unary_call(pairing: Pairing, method: str) -> None:
+async def test_unary_call(pairing: Pairing) -> None:
     async with pairing.connected(HANDLERS) as channel:
-        call = channel.unary_unary(path(method))(b"abc", timeout=10)
+        call = channel.unary_unary(path("Echo"))(b"abc", timeout=10)
         assert await call == b"abc"
         assert await call == b"abc"
         assert await call.code() is Code.OK

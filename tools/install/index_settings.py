@@ -35,8 +35,6 @@ UV_FLAGS = {"find-links": "--find-links", "constraint": "--constraints"}
 UV_SWITCHES = {"no-index": "--no-index", "no-cache-dir": "--no-cache"}
 UV_OWN_INDEX_VARIABLES = ("UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "UV_OFFLINE")
 """uv's variables that would override the index that the user has given pip."""
-UV_SYSTEM_CA_VARIABLES = ("UV_SYSTEM_CERTS", "UV_NATIVE_TLS")
-"""Two names of one setting. Before version 0.11, uv knows only the second."""
 IRRELEVANT_TO_UV = {
     "break-system-packages",
     "cache-dir",
@@ -114,8 +112,7 @@ def pip_environment(settings: Settings, environment: Environment) -> dict[str, s
 def uv_environment(settings: Settings, environment: Environment) -> dict[str, str]:
     """Return the environment in which uv has pip's settings, before its own."""
     variables = dict(environment)
-    if variables.keys().isdisjoint(UV_SYSTEM_CA_VARIABLES):  # pip trusts the system's CAs
-        variables |= dict.fromkeys(UV_SYSTEM_CA_VARIABLES, "true")
+    variables.setdefault("UV_SYSTEM_CERTS", "true")  # pip trusts the system's CAs
     if "index-url" in settings.of_pip:
         for name in (*UV_OWN_INDEX_VARIABLES, "UV_CONFIG_FILE"):
             variables.pop(name, None)

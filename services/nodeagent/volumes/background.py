@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any, Final
 
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.primitives.backoff import doubled_s
 
 RETRY_INITIAL_S: Final = 0.5

@@ -16,8 +16,8 @@ from typing import Final
 from pybernetes.api.core_v1 import PersistentVolumeClaim
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.client.workqueue import WorkQueue
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json

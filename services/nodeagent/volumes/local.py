@@ -16,7 +16,7 @@ from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.contracts import local_volumes
 from pybernetes.engine.host import container_files
 from pybernetes.linux.presence import exists

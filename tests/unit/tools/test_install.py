@@ -20,7 +20,7 @@ from tests.support.paths import ROOT
 MIRROR = "https://mirror.test/simple"
 LOGIN = {"UV_INDEX_MY_TEAM_USERNAME": "jo", "UV_INDEX_MY_TEAM_PASSWORD": "s@ /t"}
 MIRROR_WITH_LOGIN = "https://jo:s%40%20%2Ft@mirror.test/simple"
-SYSTEM_CAS = {"UV_SYSTEM_CERTS": "true", "UV_NATIVE_TLS": "true"}
+SYSTEM_CAS = {"UV_SYSTEM_CERTS": "true"}
 PROGRAM = b"the program"
 PRINT_PIP_SETTINGS = """
 from pip._internal.commands import create_command
@@ -114,7 +114,7 @@ def test_a_default_index_keeps_its_login(index_settings, tmp_path) -> None:
 
 
 def test_the_users_choice_of_cas_for_uv_stays(index_settings) -> None:
-    variables = {"UV_NATIVE_TLS": "false"}
+    variables = {"UV_SYSTEM_CERTS": "false"}
     assert index_settings.uv_environment(index_settings.Settings({}, {}), variables) == variables
 
 

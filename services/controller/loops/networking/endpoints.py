@@ -6,7 +6,7 @@ from functools import cache
 from pybernetes.api.core_v1 import Endpoints, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery import well_known
 
 from ...caches import Caches, label_keys, match_labels_key

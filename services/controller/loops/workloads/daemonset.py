@@ -4,7 +4,7 @@ from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 
 from ...caches import Caches, candidates, owners_of, selector_key
 from ...config import Config

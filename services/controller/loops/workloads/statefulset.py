@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.client.kinds import Key, key_of
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 
 from ...caches import Caches, candidates, owners_of, selector_key
 from ...config import Config

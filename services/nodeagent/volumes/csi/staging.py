@@ -20,7 +20,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 from pybernetes.linux import mounting
 from pybernetes.linux.presence import exists
 from pybernetes.rpc.csi import v1_pb2 as pb

@@ -1,13 +1,13 @@
 """The commands that a message advises select the user's cluster."""
 
-import runpy
+import argparse
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from pybernetes.cli.main import build_parser
 from pybernetes.cluster import hints
-from tests.support.paths import ROOT
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,14 @@ def test_the_flag_is_the_shortest_one(tmp_path: Path, monkeypatch: pytest.Monkey
     assert flags == ["", "", "--name shop", f"--data-dir '{tmp_path}/$a b'"]
 
 
+def commands_with_data_dir(parser: argparse.ArgumentParser, *words: str) -> Iterator[str]:
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for word, subparser in action.choices.items():
+                yield from commands_with_data_dir(subparser, *words, word)
+        elif "--data-dir" in action.option_strings and action.help != argparse.SUPPRESS:
+            yield " ".join(words)
+
+
 def test_all_commands_that_select_a_cluster_are_known() -> None:
-    entries = runpy.run_path(str(ROOT / "tools/released_api.py"))["flag_entries"]
-    names = {name for name, flags in entries("", build_parser()) if "--data-dir" in flags}
-    assert {each.removeprefix("command").strip() for each in names} == set(hints.COMMANDS)
+    assert set(commands_with_data_dir(build_parser())) == set(hints.COMMANDS)

@@ -5,7 +5,7 @@ import random
 
 import uvloop
 
-from pybernetes.client.workqueue import WorkQueue
+from pybernetes.component.workqueue import WorkQueue
 
 
 async def test_duplicate_keys_are_deduplicated_and_dequeued_in_order() -> None:

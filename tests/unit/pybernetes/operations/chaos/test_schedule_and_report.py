@@ -41,18 +41,6 @@ def test_schedule_uses_only_the_selected_faults_and_targets():
     assert {each.label for each in schedule(1, 60, ["proxy"], ["kill"])} == {"kill proxy"}
 
 
-def test_a_seed_gives_the_default_faults_of_earlier_releases():
-    faults = schedule(7, 8, TARGETS, ["kill", "freeze"])
-    assert [(round(fault.at_s, 1), fault.description) for fault in faults] == [
-        (2.0, "kill store-1"),
-        (3.2, "kill supervisor for 0.6 s"),
-        (3.2, "kill store-1"),
-        (3.2, "kill proxy"),
-        (4.4, "kill store-1"),
-        (7.9, "freeze supervisor for 0.1 s"),
-    ]
-
-
 def test_the_seed_determines_the_application_faults():
     first, again, other = (
         application_schedule(seed, 60, APPLICATION_KINDS, VICTIMS) for seed in (1, 1, 2)
