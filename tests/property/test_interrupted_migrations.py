@@ -1,21 +1,22 @@
-"""A migration that is killed before any of its changes, and run again, gives the same result."""
+"""A migration that is killed after any of its changes, and run again, gives the same result."""
 
-import itertools
 import json
 import os
 import signal
 import stat
-import sys
-from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from pybernetes.cluster import migrations
 from pybernetes.cluster.spec import load
+from pybernetes.engine.images import layer_store
 from pybernetes.engine.images import migrations as image_migrations
 from pybernetes.engine.images.layer_store import LayerStore
+from pybernetes.linux import files as linux_files
+from tests.support.interruptions import changes_of, killed_at
 
 LAYER = "0" * 64
 OLD_FILES = {
@@ -30,8 +31,9 @@ OLD_FILES = {
     "images/making/note-1": "{",
 }
 """Work for every step."""
-CHANGES = ("open", "os.rename", "os.remove", "os.mkdir", "os.chmod", "os.chown", "os.utime")
-"""The audit events that precede a change to a file."""
+SOURCES = [
+    Path(module.__file__) for module in (migrations, image_migrations, layer_store, linux_files)
+]
 
 
 def write_old_cluster(directory: Path) -> Path:
@@ -46,27 +48,6 @@ def open_image_store(directory: Path) -> None:
     LayerStore(directory / "images", is_shared=False).open()
 
 
-def is_killed(migrate: Callable[[Path], None], directory: Path, *, at_event: int) -> bool:
-    """Migrate in a fork, which dies at one of its CHANGES; return False if it had fewer."""
-    events = itertools.count()
-
-    def kill_in_time(event: str, _arguments: object) -> None:
-        if event in CHANGES and next(events) == at_event:
-            os.kill(os.getpid(), signal.SIGKILL)
-
-    if (pid := os.fork()) == 0:
-        code = 1
-        try:
-            sys.addaudithook(kill_in_time)
-            migrate(directory)
-            code = 0
-        finally:
-            os._exit(code)
-    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    assert code in (0, -signal.SIGKILL)
-    return code != 0
-
-
 def files_of(directory: Path) -> dict[Path, tuple[str, str]]:
     """Return each file's mode and text. A seal has inode data, so only its presence counts."""
     files = {}
@@ -76,20 +57,20 @@ def files_of(directory: Path) -> dict[Path, tuple[str, str]]:
     return files
 
 
-@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # the fork takes no lock
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 @pytest.mark.parametrize("migrate", [migrations.run, open_image_store])
 def test_a_killed_migration_is_finished_by_the_next(tmp_path, migrate):
-    undisturbed = write_old_cluster(tmp_path / "undisturbed")
-    migrate(undisturbed)
-    for event in itertools.count():
-        directory = write_old_cluster(tmp_path / str(event))
+    whole = write_old_cluster(tmp_path / "whole")
+    moments = changes_of(partial(migrate, whole), SOURCES, state=partial(files_of, whole))
+    assert len(moments) > len(migrations.STEPS)
+    for number, moment in enumerate(moments):
+        directory = write_old_cluster(tmp_path / str(number))
         before = load(directory)
-        if not is_killed(migrate, directory, at_event=event):
-            break
+        _, status = os.waitpid(killed_at(moment, partial(migrate, directory)), 0)
+        assert os.waitstatus_to_exitcode(status) == -signal.SIGKILL
         assert replace(load(directory), data_version=0) == before
         migrate(directory)
-        assert files_of(directory) == files_of(undisturbed), f"killed at event {event}"
-    assert event > len(migrations.STEPS)
+        assert files_of(directory) == files_of(whole), moment
 
 
 def test_every_step_can_be_repeated(tmp_path):

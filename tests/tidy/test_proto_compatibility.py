@@ -29,9 +29,8 @@ def promises(protos: Path, scratch: Path) -> set[str]:
     """Return a line for each thing that a client of the .proto files in a directory relies on."""
     output = scratch / "descriptors"
     includes = (f"-I{protos}", f"-I{Path(grpc_tools.__file__).parent / '_proto'}")
-    assert (
-        protoc.main(["protoc", *includes, f"-o{output}", *map(str, protos.rglob("*.proto"))]) == 0
-    )
+    files = map(str, protos.rglob("*.proto"))
+    assert protoc.main(["protoc", *includes, f"-o{output}", *files]) == 0
     lines = set()
     for file in FileDescriptorSet.FromString(output.read_bytes()).file:
         for definition in (*file.message_type, *file.enum_type):
