@@ -23,7 +23,7 @@ def next_roles(pyb: Pyb, pod: str) -> Iterator[str]:
             yield log.split()[-1]
 
 
-@pytest.mark.pybernetes(full=True, nodes=2)
+@pytest.mark.pybernetes(nodes=2)
 @pytest.mark.parametrize("program", ["naive", "corrected"])
 def test_one_candidate_leads_during_a_partition(pyb: Pyb, program: str) -> None:
     image = pyb.build(HERE, build_args={"PROGRAM": program})

@@ -25,10 +25,11 @@ def die_with_a_pod(pyb):
     print(pyb.cluster.spec.data_dir, flush=True)
     os.kill(os.getpid(), signal.SIGKILL)
 
+@pytest.mark.pybernetes(full=False)
 def test_shared(pyb):
     die_with_a_pod(pyb)
 
-@pytest.mark.pybernetes(isolation="cluster")
+@pytest.mark.pybernetes(images="never")
 def test_dedicated(pyb):
     die_with_a_pod(pyb)
 

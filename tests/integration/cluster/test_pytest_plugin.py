@@ -75,11 +75,12 @@ def check(pyb):
         pyb.get("pod", name)
 
 
+@pytest.mark.pybernetes(full=False)
 def test_a_shared_cluster(pyb: Pyb):
     check(pyb)
 
 
-@pytest.mark.pybernetes(isolation="cluster")
+@pytest.mark.pybernetes(images="never")
 def test_a_cluster_of_its_own(pyb: Pyb):
     check(pyb)
 
@@ -119,6 +120,7 @@ def test_a_crd_in_each_test(pyb: Pyb, scope):
     assert [each["metadata"]["name"] for each in pyb.list("widgets")] == ["a"]
 
 
+@pytest.mark.pybernetes(full=False)
 def test_what_never_comes(pyb: Pyb):
     pyb.cluster.kill("proxy")
     pyb.apply(WEB.replace("python3", "no-such-program"))
@@ -180,10 +182,10 @@ def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) 
     run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; usage: pybernetes(*"])
 
 
-FULL = """
+LOAD = """
 import pytest
 
-@pytest.mark.pybernetes(full=True, nodes=2)
+@pytest.mark.pybernetes(nodes=2)
 def test_dedicated(pyb):
     pyb.load("app.tar")
     container = {"name": "a", "image": "app:1", "command": ["/bin/cat", "/etc/resolv.conf"]}
@@ -194,31 +196,24 @@ def test_dedicated(pyb):
     with pytest.raises(Exception, match="missing.tar is neither a file nor"):
         pyb.load("missing.tar")
 
-@pytest.mark.pybernetes(nodes=0)
+@pytest.mark.pybernetes(runtime="fake")
 def test_without_images(pyb):
-    with pytest.raises(ValueError, match="full=True"):
+    with pytest.raises(ValueError, match="uses no images; remove"):
         pyb.load("app.tar")
-
-@pytest.mark.pybernetes(full=True, runtime="fake")
-def test_conflict(pyb): ...
 """
 
 
 @pytest.mark.needs("busybox", "user-namespaces")
-def test_full_gives_a_test_images_and_refuses_what_contradicts_it(
-    pytester: pytest.Pytester,
-) -> None:
+def test_only_a_cluster_with_images_loads_one(pytester: pytest.Pytester) -> None:
     (pytester.path / "app.tar").write_bytes(archive("app:1", busybox()))
-    (pytester.path / "test_it.py").write_text(FULL)
+    (pytester.path / "test_it.py").write_text(LOAD)
     run = pytester.runpytest_subprocess()
-    run.assert_outcomes(passed=2, errors=1)
-    run.stdout.fnmatch_lines(["*runtime: Forbidden: not together with full=True*"])
+    run.assert_outcomes(passed=2)
 
 
 BUILD = """
 import pathlib, pytest
 
-@pytest.mark.pybernetes(full=True)
 @pytest.mark.parametrize("edit", ["second", "third"])
 def test_it(pyb, edit):
     pyb.kubectl("run", "a", "--image=" + pyb.build("app", build_args={"A": "1"}), "--restart=Never")
@@ -253,14 +248,8 @@ def test_importing_the_plugin_loads_no_other_pybernetes_module() -> None:
     assert "asyncio" not in result.stdout.split()
 
 
-OLD_PYTEST_ON_WINDOWS = """
-import sys, pytest
-new = pytest.hookimpl
-pytest.hookimpl = lambda hookwrapper=False, optionalhook=False, trylast=False: new(
-    hookwrapper=hookwrapper, optionalhook=optionalhook, trylast=trylast
-)
-for name in "CallInfo Config Mark Parser StashKey TerminalReporter TestReport".split():
-    delattr(pytest, name)
+ON_WINDOWS = """
+import sys
 sys.modules.update(fcntl=None, resource=None, uvloop=None)
 
 def pytest_runtest_setup():
@@ -271,14 +260,12 @@ def pytest_runtest_teardown():
 """
 
 
-def test_an_old_pytest_on_windows_fails_only_tests_with_fixtures(
+def test_on_windows_only_tests_with_fixtures_fail(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makepyfile(
-        old=OLD_PYTEST_ON_WINDOWS, test_it="def test_a(): ...\ndef test_b(pyb): ..."
-    )
-    run = pytester.runpytest_subprocess("-pold", "-ppybernetes.pytest.plugin", "-Werror")
+    pytester.makepyfile(windows=ON_WINDOWS, test_it="def test_a(): ...\ndef test_b(pyb): ...")
+    run = pytester.runpytest_subprocess("-pwindows", "-ppybernetes.pytest.plugin", "-Werror")
     run.assert_outcomes(passed=1, errors=1)
     run.stdout.fnmatch_lines(["Pybernetes does not run on Windows; run pytest in WSL 2"])
 

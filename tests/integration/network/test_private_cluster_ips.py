@@ -83,7 +83,7 @@ def test_traced_pods_reach_services_once_namespaces_are_forbidden(user, pyb_fact
 
 
 def test_an_existing_cluster_is_warned_and_its_copies_get_private_ranges(user, pyb_factory):
-    user.up("--full")
+    user.up("--no-strict")
     with pyb_factory.existing(user.spec.kubeconfig) as cluster:
         pyb = cluster.namespace()
         deploy(user, pyb)

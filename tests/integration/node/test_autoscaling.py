@@ -178,7 +178,7 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
 ) -> None:
     monkeypatch.setenv("PYBERNETES_CONTROLLER_HORIZONTAL_POD_AUTOSCALER_SYNC_PERIOD_S", "1")
     with pyb_factory.in_processes(
-        node_cpu=1, max_nodes=3, scale_down_delay="1s", scale_down_threshold=1
+        node_cpu=1, max_nodes=3, scale_down_delay="1s", scale_down_threshold=1, images="never"
     ) as started:
         assert started.spec is not None
         spec = started.spec

@@ -321,7 +321,7 @@ def test_what_would_be_incomplete_is_refused_and_changes_nothing(two_nodes):
 def test_pods_without_a_network_of_their_own_cannot_be_cut_off():
     with rootless_user() as user:
         cluster = Cluster(user.home / "data", (), user.prefix)
-        user.up()
+        user.up("--rootless-network=host")
         assert "share the host's network" in cluster.refusal("stop", "node-1")
         as_root = Cluster(user.home / "data", ())
         assert "belongs to another user" in as_root.refusal("stop", "node-1")

@@ -117,7 +117,9 @@ def node(request, tmp_path):
     with ExitStack() as stack:
         if kind.startswith("rootless"):
             user = stack.enter_context(rootless_user())
-            user.up( if kind == "rootless-full" else "--images=never")
+            user.up(
+                *([] if kind == "rootless-full" else ["--images=never", "--rootless-network=host"])
+            )
             if kind == "rootless-full":
                 user.load(archive(IMAGE, busybox(), Env=["PATH=/bin"]))
             yield Cluster(user.spec.data_dir, (), user.prefix)

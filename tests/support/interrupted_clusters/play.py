@@ -47,7 +47,7 @@ RUN ["/bin/busybox", "sleep", "0.2"]
 SUITE = """
 import pytest
 
-@pytest.mark.pybernetes(isolation={isolation!r})
+@pytest.mark.pybernetes(isolation={isolation!r}, full=False)
 def test_pod(pyb):
     pyb.operator(["sh", "-c", "setsid sleep 900 & kubectl get --raw /version; exec sleep 901"])
     pyb.apply({pod!r})
