@@ -1,7 +1,7 @@
 """The Warning events about an application's faults that Kubernetes would expose.
 
-A default cluster *forgives* some faults: it hides a failure that Kubernetes would let happen. A
-strict cluster lets it happen too. Both record an event whose message names the cause and a fix.
+With `--no-strict`, a cluster *forgives* a few faults: it hides a failure that Kubernetes would let
+happen. Other faults fail here as they do there. For both, an event names the cause and a fix.
 `why`, the console and the pytest plugin find these events by their reason.
 """
 
@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 FORGIVEN: Final = "FailureForgiven"
-"""The reason of an event about a failure that a default cluster has hidden."""
+"""The reason of an event about a failure that `--no-strict` has hidden."""
 CONNECTIONS_FAILED: Final = "ConnectionsFailed"
 """The reason of an event about connections to a Service that have failed, as on Kubernetes."""
 REASONS: Final = (FORGIVEN, CONNECTIONS_FAILED)

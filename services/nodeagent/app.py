@@ -33,7 +33,6 @@ from .boundaries import run_with_retries
 from .cgroups.pods import PodGroups, open_groups
 from .config import Config
 from .core.node.settings import Settings
-from .core.pods.probes import DEFAULT_TIMING, KUBELET_TIMING, SIMULATED_TIMING
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
@@ -192,7 +191,7 @@ async def _open_shared(
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)
-    settings = read_settings(config.config, strict=config.strict)
+    settings = read_settings(config.config, config.waits)
     config = with_file_settings(config, settings)
 
     groups = open_groups(config, settings)
@@ -272,11 +271,10 @@ def _build_actions(
 ) -> PodActions:
     config = shared.config
     backoff_max_s = int(shared.settings.crash_loop_back_off.max_container_restart_period)
-    timing = KUBELET_TIMING if config.strict else DEFAULT_TIMING
     return PodActions(
         config=config,
         runtime=shared.runtime,
-        prober=Prober(shared.runtime, config.release, freezer, timing),
+        prober=Prober(shared.runtime, config.release, freezer, config.waits.first_probe_max_s),
         references=references,
         volumes=PodVolumes(config, shared.client, shared.runtime, shared.recorder),
         devices=PodDevices(shared.client, config),
@@ -285,7 +283,7 @@ def _build_actions(
         groups=shared.groups,
         policies=gate,
         backoff=Backoff(max_s=backoff_max_s),
-        resync_s=shared.settings.resync_s(with_jitter=config.strict),
+        resync_s=shared.settings.resync_s(),
         seccomp_default=shared.settings.seccomp_default,
     )
 
@@ -357,8 +355,8 @@ def _with_simulator(
     runtime = actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
     prober_class = InstantProber if config.skip_probe_delays else NoProber
-    timing = KUBELET_TIMING if config.strict else SIMULATED_TIMING
-    prober = prober_class(runtime, config.release, actions.prober.freezer, timing)
+    # Differs: these probes reach no program, so waiting for a tick could expose no fault.
+    prober = prober_class(runtime, config.release, actions.prober.freezer, first_probe_max_s=0)
     return replace(actions, prober=prober, simulator=simulator)
 
 

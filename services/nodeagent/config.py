@@ -7,6 +7,8 @@ from pybernetes.component.config import checking, option
 from pybernetes.component.options import ComponentOptions
 from pybernetes.contracts import node_size
 from pybernetes.contracts.metrics_targets import parse as parse_targets
+from pybernetes.contracts.waits import Waits
+from pybernetes.contracts.waits import of as waits_of
 from pybernetes.primitives.dataclass import dataclass
 
 from .core.images import sources
@@ -134,6 +136,21 @@ class Config(ComponentOptions):
         if self.rootless == "auto":
             return IPv4Address(self.node_ip).is_loopback
         return self.rootless == "always"
+
+    @property
+    def waits(self) -> Waits:
+        """The durations that `--no-strict` shortens."""
+        return waits_of(strict=self.strict)
+
+    @property
+    def keeps_local_images(self) -> bool:
+        """Whether `imagePullPolicy: Always` uses a built or loaded image instead of pulling it."""
+        return not self.strict
+
+    @property
+    def image_volumes_cover_mounts(self) -> bool:
+        """Whether an image's VOLUME below a pod's mount gets a copy from the image."""
+        return self.strict
 
     @property
     def pod_gateway(self) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from pybernetes.api.core_v1 import Pod, Service
+from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
@@ -62,6 +62,13 @@ def config(directory: Path, network: str, runtime: str) -> Config:
     )
 
 
+class _ReaderWithNode(ReferenceReader):
+    """A reader that makes up the Node, which no agent has registered."""
+
+    async def node(self, name: str) -> Node:
+        return msgspec.convert({"metadata": {"name": name}}, Node)
+
+
 def actions(
     settings: Config, runtime: ContainerRuntime, apiserver: str = UNUSED_APISERVER
 ) -> PodActions:
@@ -76,7 +83,7 @@ def actions(
         config=settings,
         runtime=runtime,
         prober=Prober(runtime),
-        references=ReferenceReader(
+        references=_ReaderWithNode(
             client, informers.of(Service), Tokens(client, clock), Sources(informers), allocatable
         ),
         volumes=PodVolumes(settings, client, runtime, recorder),

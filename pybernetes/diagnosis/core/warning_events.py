@@ -41,6 +41,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         "FailedScheduling",
         "FailedCreatePodSandBox",
         "FailedMount",
+        "FailedMapVolume",
         "Unhealthy",
         "NodeNotReady",
         "PolicyTooLarge",

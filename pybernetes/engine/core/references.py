@@ -80,8 +80,7 @@ def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
     """Return whether a local image was built or loaded, not pulled from `reference`'s repository.
 
     `names` are all names that the container runtime has for the image. Only a pull or a push gives
-    it the name `REPOSITORY@DIGEST`. Differs: a node that is not strict never pulls an image
-    without that name, even with `imagePullPolicy: Always`.
+    it the name `REPOSITORY@DIGEST`.
     """
     pulled_repositories = (_split_registry(name.partition("@")[0]) for name in names if "@" in name)
     return (reference.registry, reference.path) not in pulled_repositories

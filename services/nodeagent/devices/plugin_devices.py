@@ -1,7 +1,5 @@
 """The device manager: the devices of device plugins, and the containers that have them.
 
-Differs: a pod whose plugin is disconnected waits for it. A strict node, like the kubelet, rejects
-such a pod.
 Source: kubelet, pkg/kubelet/cm/devicemanager.
 """
 
@@ -114,7 +112,7 @@ class PluginDevices:
             healthy = state.healthy() if is_listed else assigned.ids
             yield assigned.container, allocation.health(assigned, healthy)
 
-    def require_plugins(self, pod: Pod) -> None:
+    def _require_plugins(self, pod: Pod) -> None:
         """Raise Rejected if a kubelet would not admit a pod, because a plugin is disconnected.
 
         Kubernetes: `devicesToAllocate`.
@@ -137,6 +135,7 @@ class PluginDevices:
         needed = [*allocation.requests(pod, self._resources)]
         if not needed:
             return
+        self._require_plugins(pod)
         async with self._allocating:
             try:
                 plugins = {

@@ -130,11 +130,9 @@ class PodDevices:
             all_statuses += statuses(pod, claims, self._health)
         return all_statuses
 
-    async def allocate(self, pod: Pod, *, is_strict: bool = False) -> None:
+    async def allocate(self, pod: Pod) -> None:
         """Allocate device plugin devices to a pod. Raises Rejected or StartError."""
         if self.plugins.devices:
-            if is_strict:
-                self.plugins.devices.require_plugins(pod)
             await self.plugins.devices.allocate(pod)
 
     async def prepare(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:

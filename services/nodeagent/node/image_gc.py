@@ -41,7 +41,7 @@ class ImageGarbageCollector:
         self._policy = Policy(
             settings.image_gc_high,
             settings.image_gc_low,
-            timedelta(seconds=settings.image_gc_age_min),
+            timedelta(seconds=settings.image_gc_age_min_s()),
         )
         self._age_max = timedelta(seconds=settings.image_gc_age_max)
         self._next_run_s = 0.0

@@ -86,7 +86,7 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         from ..runtime.cri import runtime as cri
 
         await cri.cleanup(config, clock, end_pods)
-    cgroups = open_groups(config, read_settings(config.config, strict=config.strict))
+    cgroups = open_groups(config, read_settings(config.config, config.waits))
     await in_thread(cgroups.remove_all)
 
 

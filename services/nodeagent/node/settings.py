@@ -4,8 +4,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from pybernetes.component import yaml_text
 from pybernetes.component.config import ConfigError
+from pybernetes.contracts.waits import KUBERNETES, Waits
 from pybernetes.logs import get_logger
 
 from ..config import Config
@@ -18,24 +21,21 @@ LOCAL: Final = Settings(
         "imagefs.available": "1Gi",
         "nodefs.inodesFree": "1%",
     },
-    eviction_pressure_transition_period=Seconds(5),
     image_gc_high=100,
 )
 """The settings of a node without --config.
 
-Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack. It also rejects
-pods for five minutes after pressure ends, which is an outage when all nodes share a disk.
+Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack.
 """
-LOCAL_STRICT: Final = Settings(eviction_hard=LOCAL.eviction_hard, image_gc_high=LOCAL.image_gc_high)
-"""The settings of a strict node without --config, which keeps the kubelet's five minutes."""
 
 log = get_logger("settings")
 
 
-def read_settings(file: Path | None, *, strict: bool = False) -> Settings:
+def read_settings(file: Path | None, waits: Waits = KUBERNETES) -> Settings:
     """Read the config file, with Kubernetes' defaults for unset fields. Raises ConfigError."""
     if file is None:
-        return LOCAL_STRICT if strict else LOCAL
+        transition = Seconds(waits.pressure_transition_s)
+        return msgspec.structs.replace(LOCAL, eviction_pressure_transition_period=transition)
     try:
         settings, ignored = settings_of(yaml_text.read(file))
     except ValueError as error:

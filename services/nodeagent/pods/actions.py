@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
-from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -21,7 +20,6 @@ from ..config import Config
 from ..core.node.features import as_supported
 from ..core.node.settings import SYNC_FREQUENCY_S
 from ..core.pods import environment as env
-from ..core.pods import reboot
 from ..core.pods.ephemeral_containers import all_containers, container_named
 from ..core.pods.events import field_path_of
 from ..core.pods.observed import Observed
@@ -101,8 +99,7 @@ class PodActions:
         observed = await self.runtime.inspect(pod.metadata.uid)
         if self.simulator is not None:  # simulated containers outlast a reboot
             return observed
-        corrected = termination.correct_for_reboot(self.pod_dir(pod), pod, observed)
-        return reboot.as_in_containerd(corrected) if self.config.strict else corrected
+        return termination.correct_for_reboot(self.pod_dir(pod), pod, observed)
 
     async def create_sandbox(self, pod: Pod) -> None:
         """Create the pod's devices, cgroup and network. Raises StartError or Rejected.
@@ -111,8 +108,8 @@ class PodActions:
         """
         uid = pod.metadata.uid
         spec = pod.spec
-        await placement.check_node(pod, self.config, self.references)
-        await self.devices.allocate(pod, is_strict=self.config.strict)
+        await placement.check_node(pod, self.config.node_name, self.references)
+        await self.devices.allocate(pod)
         try:
             await self.devices.prepare(pod)
         except env.ConfigError as error:
@@ -182,8 +179,7 @@ class PodActions:
         references = await self.references.read(pod, fresh=step.attempt == 0)
         if step.attempt == 0:
             pvs = references.persistent_volumes.values()
-            for message in await placement.check_volumes(pvs, self.config, self.references):
-                self.event(pod, "", "Warning", FORGIVEN, message)
+            await placement.check_volumes(pvs, self.config.node_name, self.references)
         try:
             await self._create_and_start(pod, step, references, ip)
         except StartError as error:
@@ -214,7 +210,7 @@ class PodActions:
                     pod, container, step.attempt, references, ip
                 )
         except env.NotMounted as error:
-            raise StartError(NOT_MOUNTED, str(error), event="FailedMount") from error
+            raise StartError(NOT_MOUNTED, str(error), event=error.event) from error
         except env.ConfigError as error:  # as in the kubelet, the image is pulled regardless
             image_config = self._container_configs.image_config(pod, container, references)
             await self.runtime.pull(image_config, emit)

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
-from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -12,7 +11,6 @@ from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
 from ..core.pods import environment as env
-from ..core.pods import forgiven
 from ..core.pods.capabilities import as_in_containerd
 from ..core.pods.ephemeral_containers import container_named, target_of
 from ..core.pods.events import field_path_of
@@ -23,7 +21,7 @@ from ..core.pods.resize import (
     with_effective_resources,
 )
 from ..core.pods.restarts import should_restart
-from ..core.pods.security import Security, security_of
+from ..core.pods.security import security_of
 from ..core.resources.oom import oom_score
 from ..core.volumes.contents import used_volumes
 from ..core.volumes.pvc import annotated_groups
@@ -62,12 +60,10 @@ class ContainerConfigs:
             raise env.ConfigError(f"unable to find target container {target}")
         pod_dir = files.root_of(self.config.data_dir, pod.metadata.uid)
         env_file_texts = await in_thread(env_files.read, pod_dir, container)
-        references = replace(references, files=env_file_texts, is_strict=self.config.strict)
+        references = replace(references, files=env_file_texts)
         # As in the kubelet, the error of a volume comes before that of a variable.
         ready_volumes = await self.volumes.set_up(pod, references, ip, container)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
-        for message in forgiven.env_file_faults(container, env_file_texts):
-            self._warn(pod, container.name, FORGIVEN, message)
         bound = await self.volumes.bind(pod, container, variables, ready_volumes)
         termination_mounts = await in_thread(
             termination.create_message_file,
@@ -85,6 +81,7 @@ class ContainerConfigs:
         identity = identity_of(pod, container)
         volume_groups = annotated_groups(pod, used_volumes(pod), references)
         effective = with_effective_resources(pod)
+        security = security_of(pod, container, seccomp_default=self.seccomp_default)
         return replace(
             self.image_config(pod, container, references),
             attempt=attempt,
@@ -107,21 +104,10 @@ class ContainerConfigs:
             target=target,
             limits=limits_of(effective, container_named(effective, container.name)),
             oom_score=oom_score(pod, container, self.groups.capacity_bytes),
-            security=self._security(pod, container, attempt),
+            security=as_in_containerd(security),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
             log_link=log_links.link_of(self.config.data_dir, pod.metadata, container.name, attempt),
         )
-
-    def _security(self, pod: Pod, container: Container, attempt: int) -> Security:
-        """Return a container's security settings, and report those that are forgiven."""
-        security = security_of(pod, container, seccomp_default=self.seccomp_default)
-        if self.config.strict:
-            return as_in_containerd(security)
-        # A CRI runtime interprets the names itself, and a privileged container has all anyway.
-        if attempt == 0 and self.runtime.name != "cri" and not security.privileged:
-            for message in forgiven.prefixed_capabilities(security.add):
-                self._warn(pod, container.name, FORGIVEN, message)
-        return security
 
     def image_config(
         self, pod: Pod, container: Container, references: env.References

@@ -224,12 +224,13 @@ class PodManager:
     def on_source_change(self, uid: str) -> None:
         """Notify a pod's worker that one of its ConfigMaps or Secrets has changed.
 
-        On a strict node, as with a kubelet, a running pod sees the change only at its next sync.
+        As with a kubelet, a running pod sees the change at its next sync, if that is soon enough.
         """
         worker = self._workers.get(uid)
-        if worker is not None and not (
-            self._actions.config.strict and worker.is_running_without_retries
-        ):
+        if worker is None:
+            return
+        syncs_in_time = self._actions.resync_s <= self._actions.config.waits.volume_update_max_s
+        if not (syncs_in_time and worker.is_running_without_retries):
             worker.retry_now()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:

@@ -5,6 +5,7 @@ pkg/kubelet/prober.
 """
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -13,12 +14,13 @@ from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
 from pybernetes.component import timers
+from pybernetes.contracts import waits
 from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..boundaries import contain_errors, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
-from ..core.pods.probes import DEFAULT_TIMING, Kind, Timing, Verdict, probes_of
+from ..core.pods.probes import Kind, Verdict, probes_of
 from ..runtime import connections
 from ..runtime.protocol import ContainerRuntime, StartError
 from ..volumes.freezer import Freezer
@@ -47,9 +49,10 @@ class Prober:
         runtime: ContainerRuntime,
         release: Release = DEFAULT,
         freezer: Freezer | None = None,
-        timing: Timing = DEFAULT_TIMING,
+        first_probe_max_s: float = waits.KUBERNETES.first_probe_max_s,
     ) -> None:
-        self.timing = timing
+        self.first_probe_max_s = first_probe_max_s
+        """How long after its initial delay a readiness or startup probe gets an early attempt."""
         self.release = release
         self.freezer = freezer or Freezer(runtime)
         self._runtime = runtime
@@ -198,13 +201,14 @@ async def probe_loop(
     initial_verdict: Verdict,
     on_result: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[str, str], None],
-    early_attempt_s: float | None = None,
+    early_attempt_s: float = math.inf,
 ) -> None:
     """Probe at each tick; pass each verdict, with a failure's output, to `on_result`.
 
     `warn` emits an event, given its reason and message. As in the kubelet, a probe that could not
     run counts neither as a success nor as a failure. A startup probe stops after its first success.
     `early_attempt_s` is the time of an attempt before the first tick, whose failure is ignored.
+    It is infinite if there is no such attempt.
 
     Kubernetes: `doProbe`.
     """
@@ -232,7 +236,7 @@ async def probe_loop(
             warn("ProbeWarning", f"{kind.value} probe warning: {output}")
 
     try:
-        if early_attempt_s is not None:
+        if math.isfinite(early_attempt_s):
             await timers.sleep(max(0.0, early_attempt_s - timers.source().time()))
             with contain_errors("probe", pod=pod.metadata.name):
                 await attempt(ignores_failure=True)

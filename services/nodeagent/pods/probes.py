@@ -1,33 +1,30 @@
 """The probes of one pod: a task for each probe of each running container.
 
-The pod worker calls `PodProbes.follow` in each sync. A container without probes may get a short
-startup check instead (`startup.py`).
+The pod worker calls `PodProbes.follow` in each sync.
 
 A kubelet does not probe when `initialDelaySeconds` have passed. It starts a ticker for each probe
 just before the pod's first container, keeps it across restarts, and skips the ticks that come too
 early. So with a delay of 3 s and a period of 30 s, the first probe comes after 30 s.
+
+`Prober.first_probe_max_s` can limit that wait, for readiness and startup probes. They then get an
+*early attempt*, which counts only if it succeeds, so no container is killed sooner for it.
 """
 
 import asyncio
+import math
 from collections.abc import Callable
-from dataclasses import field, replace
+from dataclasses import field
 from datetime import datetime
 from functools import partial
 
 from pybernetes.api.core_v1 import Container, Pod, Probe
 from pybernetes.client.events import EventRecorder
 from pybernetes.component import timers
-from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
-from pybernetes.rules.pod_resources import is_sidecar
 
-from ..boundaries import contain_errors
-from ..core.pods import forgiven
-from ..core.pods.events import field_path_of
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import RELIST_S, Health, Kind, Verdict, health, initial_verdict, probes_of
 from .prober import Prober, probe_loop
-from .startup import wait_until_started
 from .ticker import ROUNDING_S, Ticker
 
 DEFAULT_PERIOD_S = 10
@@ -42,11 +39,8 @@ class _ProbeState:
     """When the run started, as a time of `timers.source()`."""
     verdicts: dict[Kind, Verdict]
     tickers: dict[Kind, Ticker] = field(default_factory=dict)
-    """The tickers of the probes that follow a kubelet's ticks."""
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
     """The probes' tasks. Each task's name starts with its kind of probe, such as `Readiness`."""
-    is_starting: bool = False
-    """The container has no probe and may still exit right after starting."""
 
     def verdict_of(self, kind: Kind) -> Verdict:
         """Return a probe's latest verdict, or its initial one if it has not run yet."""
@@ -74,13 +68,8 @@ class PodProbes:
         self._recorder = recorder
         self._on_change = on_change
         self._states: dict[str, _ProbeState] = {}
-        self._timing = prober.timing
         self._first_started_at: datetime | None = None
         """When the pod's first container started, which is the origin of the ticks."""
-
-    def is_starting(self) -> bool:
-        """Return whether a container without probes has not finished starting."""
-        return any(state.is_starting for state in self._states.values())
 
     def follow(
         self, pod: Pod, observed: Observed, now: datetime, *, is_ending: bool = False
@@ -95,7 +84,6 @@ class PodProbes:
             starts = (run.started_at for runs in observed.runs.values() for run in runs)
             self._first_started_at = min(starts, default=None)
         running = {run.name: run for run in observed.running()}
-        self._report_early_crashes(pod, observed)
         for name in [name for name in self._states if name not in running]:
             self._stop_probes(name)
         by_container: dict[str, Health] = {}
@@ -107,46 +95,22 @@ class PodProbes:
             if state is None or state.run_id != run.id:
                 self._stop_probes(container.name)
                 state = self._start_probes(pod, observed, container, run, now)
-                if self._timing.checks_startup and _needs_startup_check(pod, container, run, state):
-                    state.is_starting = True
-                    work = self._await_startup(state, run.pid)
-                    # With this name, `cancel_all_but_readiness` spares the task.
-                    name = f"Readiness-{run.name}"
-                    state.tasks.append(self.tasks.create_task(work, name=name))
             if is_ending or pod.metadata.deletion_timestamp is not None:
                 state.cancel_all_but_readiness()
             probed = health(container, state.verdicts)
             self._trigger_readiness_probe(state, probed)
-            by_container[container.name] = replace(
-                probed, ready=probed.ready and not state.is_starting
-            )
+            by_container[container.name] = probed
         return by_container
-
-    def _report_early_crashes(self, pod: Pod, observed: Observed) -> None:
-        """Record an event for each run that has ended during its startup check."""
-        for name, state in self._states.items():
-            if not state.is_starting:
-                continue
-            for run in observed.runs.get(name, ()):
-                if run.id == state.run_id and (message := forgiven.early_crash(pod, run)):
-                    path = field_path_of(pod.spec, name)
-                    self._recorder.event(pod, "Warning", FORGIVEN, message, field_path=path)
 
     def _trigger_readiness_probe(self, state: _ProbeState, probed: Health) -> None:
         """Ask for an extra readiness probe, as a kubelet does in each sync of an unready pod."""
         ticker = state.tickers.get(Kind.READINESS)
-        if ticker is None:  # the probe does not follow a kubelet's ticks
+        if ticker is None:
             return
         if probed.ready:
             ticker.cancel_trigger()
         elif probed.started:
             ticker.trigger(container_start_s=state.started_s)
-
-    async def _await_startup(self, state: _ProbeState, pid: int) -> None:
-        with contain_errors("startup check", pid=pid):  # after an error, the container is ready
-            await wait_until_started(pid)
-        state.is_starting = False
-        self._on_change()
 
     def stop(self) -> None:
         """Cancel all probes."""
@@ -181,10 +145,8 @@ class PodProbes:
 
         ip = observed.sandbox.ip if observed.sandbox else ""
         for kind, probe in probes_of(container).items():
-            if kind in self._timing.ticked:
-                state.tickers[kind] = self._kubelet_ticker(probe, run, started_s)
-        if self._timing.tries_startup_early:
-            _hold_back_liveness(state.tickers)
+            state.tickers[kind] = self._kubelet_ticker(probe, run, started_s)
+        _hold_back_liveness(state.tickers)
         for kind in probes_of(container):
             work = self._run_probe(state, pod, container, kind, ip, on_result)
             state.tasks.append(self.tasks.create_task(work, name=f"{kind.value}-{container.name}"))
@@ -226,11 +188,10 @@ class PodProbes:
         verdict = state.verdict_of(kind)
         if kind is Kind.STARTUP and verdict.passing:
             return
-        if ticker := state.tickers.get(kind):
-            ticker.skip_ticks_before(timers.source().time())
-        else:
-            ticker = _immediate_ticker(probe, state.started_s)
-        is_tried_early = kind is Kind.STARTUP and self._timing.tries_startup_early
+        ticker = state.tickers[kind]
+        ticker.skip_ticks_before(timers.source().time())
+        delay_end_s = state.started_s + probe.initial_delay_seconds
+        early_attempt_s = delay_end_s + self._prober.first_probe_max_s
         await probe_loop(
             self._prober,
             pod,
@@ -242,14 +203,8 @@ class PodProbes:
             initial_verdict=verdict,
             on_result=on_result,
             warn=partial(self._warn, pod, container),
-            early_attempt_s=_early_attempt_s(probe, state, ticker) if is_tried_early else None,
+            early_attempt_s=math.inf if kind is Kind.LIVENESS else early_attempt_s,
         )
-
-
-def _early_attempt_s(probe: Probe, state: _ProbeState, ticker: Ticker) -> float | None:
-    """Return when the initial delay ends; None if the first tick comes then anyway."""
-    delay_end_s = state.started_s + probe.initial_delay_seconds
-    return delay_end_s if delay_end_s < ticker.due_s - ROUNDING_S else None
 
 
 def _hold_back_liveness(tickers: dict[Kind, Ticker]) -> None:
@@ -257,28 +212,6 @@ def _hold_back_liveness(tickers: dict[Kind, Ticker]) -> None:
     if Kind.STARTUP in tickers and Kind.LIVENESS in tickers:
         has_started_s = tickers[Kind.STARTUP].due_s + RELIST_S
         tickers[Kind.LIVENESS].skip_ticks_before(has_started_s - ROUNDING_S)
-
-
-def _immediate_ticker(probe: Probe, started_s: float) -> Ticker:
-    """Return a ticker whose first tick comes now, or when the initial delay ends."""
-    first_s = max(timers.source().time(), started_s + probe.initial_delay_seconds)
-    period_s = probe.period_seconds or DEFAULT_PERIOD_S
-    return Ticker(origin_s=first_s, period_s=period_s, not_before_s=first_s)
-
-
-def _needs_startup_check(
-    pod: Pod, container: Container, run: ContainerRun, state: _ProbeState
-) -> bool:
-    """Return whether a new container needs the startup check.
-
-    It does if it has a real process, was not ready before, and has no probe to delay readiness.
-    """
-    if container in pod.spec.init_containers and not is_sidecar(container):
-        return False
-    has_probe = container.readiness_probe is not None or container.startup_probe is not None
-    was_ready = state.verdict_of(Kind.READINESS).passing
-    has_real_process = bool(run.pid or run.is_exiting)
-    return has_real_process and not (has_probe or was_ready)
 
 
 def _restored_verdicts(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:

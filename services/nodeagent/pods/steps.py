@@ -34,12 +34,12 @@ from ..core.pods.plan import (
 )
 from ..core.pods.resize import with_effective_resources
 from ..core.pods.restarts import (
-    KUBELET_PULL_RETRY,
     NOT_MOUNTED,
     PULL_FAILED,
     QUICK_RETRY,
     Backoff,
     Failure,
+    Retry,
     next_failure,
 )
 from ..runtime.protocol import Rejected, StartError
@@ -74,7 +74,8 @@ class StepRunner:
         self._clock = clock
         self._latest_pod = latest_pod
         self._metrics = actions.prober.counts
-        self._pull_retry = KUBELET_PULL_RETRY if actions.config.strict else QUICK_RETRY
+        waits = actions.config.waits
+        self._pull_retry = Retry(initial_s=waits.pull_retry_initial_s, max_s=waits.pull_retry_max_s)
 
     @property
     def _pod(self) -> Pod:
@@ -105,10 +106,9 @@ class StepRunner:
             self._is_pod_starting = False
 
     def forget_failures(self) -> None:
-        """Allow failed steps again at once. Like a kubelet, a strict node keeps a pull back-off."""
-        keeps_pulls = self._actions.config.strict
+        """Allow failed steps again at once. As in the kubelet, a pull keeps its back-off."""
         for name, failure in list(self.failures.items()):
-            if not (keeps_pulls and failure.reason == PULL_FAILED):
+            if failure.reason != PULL_FAILED:
                 del self.failures[name]
 
     async def release_network(self) -> None:
@@ -230,7 +230,7 @@ class StepRunner:
         else:
             reason = error.event  # the Event's reason, which differs from the waiting reason
             text = f"Error: {detail}" if reason == "Failed" else detail
-        subject = "" if reason == "FailedMount" else name  # volumes belong to the pod
+        subject = "" if error.reason == NOT_MOUNTED else name  # volumes belong to the pod
         self._actions.event(self._pod, subject, "Warning", reason, text)
 
 

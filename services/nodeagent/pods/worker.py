@@ -125,9 +125,7 @@ class PodWorker:
         """Whether the worker only waits: for a retry, a missing object or an init container."""
         if self._outlook is not None and self._outlook.is_changing:
             return False
-        return self._is_waiting and not (
-            self._sync_requested.is_set() or self._probes.is_starting()
-        )
+        return self._is_waiting and not self._sync_requested.is_set()
 
     @property
     def pod(self) -> Pod:
@@ -258,8 +256,7 @@ class PodWorker:
         if waiting := [*plan.waiting.values(), *backing_off]:
             first = waiting[0]
             return f"{first.reason}: {first.message}"
-        is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
-        return "starts" if is_starting else ""
+        return "starts" if self._pod.status.phase == "Pending" else ""
 
     def _wait_s(self, plan: Plan) -> float:
         """Return the seconds until the next sync, if nothing wakes the worker earlier."""
@@ -341,11 +338,6 @@ class PodWorker:
             plan.terminal or _has_deletion_timestamp(self._pod)
         ):
             await self._actions.resize_pod(inputs.pod, is_deferred=inputs.shortage is not None)
-        if not plan.steps and self._probes.is_starting():
-            # A container without probes is about to become ready, and `_probes` then requests a
-            # sync. As in the kubelet, such a container is never reported as running but unready.
-            await self._sync_requested.wait()
-            return None
         if self._should_report(inputs, plan):
             await self._report(inputs, plan)
         if plan.steps:

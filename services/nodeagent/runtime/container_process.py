@@ -26,11 +26,11 @@ PIDFD_SIGNAL_PROCESS_GROUP: Final = 4
 def with_verified_pid(run: ContainerRun, container_id: str) -> ContainerRun:
     """Return a container's reported state (`run`) unchanged if its PID is the container's.
 
-    Otherwise clear the PID. If one was reported, also mark the container as exiting.
+    Otherwise clear the PID.
     """
     with suppress(ProcessLookupError), _open_process(run.pid, container_id):
         return run
-    return replace(run, pid=0, is_exiting=bool(run.pid))
+    return replace(run, pid=0)
 
 
 @contextmanager

@@ -44,7 +44,7 @@ from .protocol import (
     exit_reason,
 )
 from .pulling import reference_of
-from .refusals import granted_capabilities, refuse_root
+from .refusals import refuse_root
 
 SIGKILL_EXIT_CODE = 137
 SIGTERM_EXIT_CODE = 143
@@ -147,7 +147,6 @@ class FakeRuntime(ContainerRuntime):
         # The results are not needed: the calls raise the StartErrors that a real runtime would.
         reference_of(config.image)  # for an invalid image name
         refuse_root(pod.config, config, image_user=None)  # for a violation of runAsNonRoot
-        granted_capabilities(config)  # for an unknown capability
         if config.target:  # an ephemeral container joins its target's PID namespace
             self._require_running(uid, config.target)
         program = self._world.program_of(config)

@@ -4,13 +4,12 @@ Source: kubelet, pkg/kubelet/images/image_manager.go.
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
 from pybernetes.contracts.forgiven import FORGIVEN
-from pybernetes.engine.core.logins import Login, key_of, matching
+from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.mirrors import mirrors_of
 from pybernetes.engine.core.references import Reference, is_loaded
 from pybernetes.engine.core.references import parse as parse_reference
@@ -23,17 +22,10 @@ from ..core.pods.observed import Image
 from .protocol import ContainerConfig, EmitEvent, StartError
 
 MS_PER_S = 1000
-VERIFIED_MAX = 1024
-"""How many pulls by digest are remembered; an older one costs another request."""
 
 
 class ImageStore(Protocol):
     """A runtime's image operations."""
-
-    @property
-    def checks_access(self) -> bool:
-        """Whether `find_image` hides an image that the pod's credentials may not pull."""
-        ...
 
     async def find_image(self, name: str) -> Image | None:
         """Look up an image by name."""
@@ -52,20 +44,18 @@ class Pulls:
         docker_login: Path | None,
         ignored_mirrors: Sequence[str] = (),
         *,
-        may_skip: bool = True,
+        keeps_local_images: bool = False,
     ) -> None:
         """`docker_login` locates the node's own Docker credentials, if they are to be used.
 
         `ignored_mirrors` is the value of --registry-mirrors if an external container engine does
         the pulls. Such an engine does not use these mirrors, so they only cause a warning.
 
-        Without `may_skip`, `imagePullPolicy: Always` asks the registry for every image.
+        With `keeps_local_images`, `imagePullPolicy: Always` does not pull a built or loaded image.
         """
-        self._may_skip = may_skip
+        self._keeps_local_images = keeps_local_images
         self._ignored_mirrors = mirrors(ignored_mirrors)
         self._docker_login = None if docker_login is None else DockerLogin(docker_login)
-        self._pulls_by_digest: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
-        """Each reference that was pulled by digest, and the keys of its pod's credentials."""
 
     async def ensure(self, store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
         """Return a container's image, applying its imagePullPolicy. Raises StartError.
@@ -75,10 +65,11 @@ class Pulls:
         quoted_image = f'"{config.image}"'
         policy = config.pull_policy
         image = await store.find_image(config.image)
-        if image is not None and (policy != "Always" or self._can_skip_pull(store, config, image)):
+        is_local = image is not None and _is_local(config.image, image)
+        if image is not None and (policy != "Always" or (is_local and self._keeps_local_images)):
             present_message = "already present on machine and can be accessed by the pod"
             emit("Pulled", f"Container image {quoted_image} {present_message}")
-            if policy == "Always" and config.attempt == 0 and not reference_of(config.image).digest:
+            if policy == "Always" and config.attempt == 0:
                 emit(FORGIVEN, forgiven.unpulled_image(config.image))
             return image
         if policy == "Never":
@@ -95,31 +86,11 @@ class Pulls:
         except StartError as error:
             emit("Failed", f"Failed to pull image {quoted_image}: {error}")
             raise
-        if reference.digest:
-            self._pulls_by_digest.append((reference, _credential_keys(reference, config)))
         duration = _format_duration(asyncio.get_running_loop().time() - started_s)
         took = f"in {duration} ({duration} including waiting)"
         size = f"Image size: {pulled.size_bytes} bytes."
         emit("Pulled", f"Successfully pulled image {quoted_image} {took}. {size}")
         return pulled
-
-    def _can_skip_pull(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
-        """Return whether `imagePullPolicy: Always` can skip the pull of an image that is present.
-
-        That holds for an image that was built or loaded locally. Differs: it also
-        holds for an image named by digest, if the pod may access it: either the store has checked
-        that, or the pod has all the credentials of an earlier pull.
-        """
-        if not self._may_skip:
-            return False
-        reference = reference_of(config.image)
-        if not reference.digest:
-            return is_loaded(reference, image.names)
-        keys = _credential_keys(reference, config)
-        return store.checks_access or any(
-            pulled_reference == reference and keys_at_pull <= keys
-            for pulled_reference, keys_at_pull in self._pulls_by_digest
-        )
 
     def _warn_of_ignored_mirrors(self, reference: Reference, emit: EmitEvent) -> None:
         if ignored := mirrors_of(reference.registry, self._ignored_mirrors):
@@ -159,9 +130,10 @@ def reference_of(name: str) -> Reference:
         ) from error
 
 
-def _credential_keys(reference: Reference, config: ContainerConfig) -> frozenset[str]:
-    """Return a fingerprint of each of the pod's logins that applies to this image."""
-    return frozenset(map(key_of, matching(reference, config.logins)))
+def _is_local(name: str, image: Image) -> bool:
+    """Return whether a tag stands for an image that was built or loaded, and not pulled."""
+    reference = reference_of(name)
+    return not reference.digest and is_loaded(reference, image.names)
 
 
 def _format_duration(span_s: float) -> str:

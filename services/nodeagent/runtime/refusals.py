@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from ..config import Config
-from ..core.pods.capabilities import capabilities
 from ..core.pods.security import RUNTIME_DEFAULT, UNCONFINED, non_root_violation
 from .protocol import ContainerConfig, SandboxConfig, StartError
 
@@ -20,14 +19,6 @@ def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str | N
     if message := non_root_violation(config.user, image_user):
         subject = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
         raise StartError("CreateContainerConfigError", f"{message} {subject}")
-
-
-def granted_capabilities(config: ContainerConfig) -> frozenset[str]:
-    """Return a container's capabilities. Raises StartError for an unknown one."""
-    try:
-        return capabilities(config.security)
-    except ValueError as error:
-        raise StartError("CreateContainerError", str(error)) from error
 
 
 def refuse_apparmor(config: ContainerConfig) -> None:

@@ -37,9 +37,9 @@ from pybernetes.machinery.host_restrictions import format_needs_root
 
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
-from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
+from ..core.volumes.kinds import Content, Empty, Host, Local, Written
 from ..core.volumes.mounts import Mount, check_recursion_is_optional
-from ..core.volumes.pvc import setup_error
+from ..core.volumes.pvc import volume_error
 from ..host import log_links
 from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount
@@ -84,7 +84,7 @@ def prepare(
                     pod_dir / content.name, content, fs_group, policy, owners
                 )
         except (OSError, ConfigError) as error:
-            raise setup_error(label(content), error) from error
+            raise volume_error(content, error) from error
     return volume_paths
 
 

@@ -17,9 +17,9 @@ from ..config import Config
 from ..core.devices.cdi import HostPath
 from ..core.pods.environment import ConfigError
 from ..core.volumes import extra_mounts
-from ..core.volumes.kinds import Content, Host, Local, label
+from ..core.volumes.kinds import Content, Host, Local
 from ..core.volumes.mounts import Mount
-from ..core.volumes.pvc import setup_error
+from ..core.volumes.pvc import volume_error
 from ..host import public_paths
 from ..runtime.protocol import BoundMount
 from . import paths
@@ -67,7 +67,7 @@ class NodePaths:
             ):
                 return replace(content, path=str(self._create_private(path)))
         except OSError as error:
-            raise setup_error(label(content), error) from error
+            raise volume_error(content, error) from error
         return content
 
     def bind_for_plugin(self, mount: HostPath) -> BoundMount:

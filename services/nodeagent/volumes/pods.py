@@ -28,7 +28,7 @@ from ..core.volumes.contents import contents
 from ..core.volumes.expansion import Expandable, expandable_volumes
 from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts, without_recursion
-from ..core.volumes.pvc import setup_error
+from ..core.volumes.pvc import setup_error, volume_error
 from ..runtime.protocol import (
     BoundMount,
     ContainerConfig,
@@ -158,7 +158,7 @@ class PodVolumes:
                 try:
                     self._exclusive.acquire(pod.metadata.uid, volume, is_new_pod=is_new_pod)
                 except (ConfigError, OSError) as error:
-                    raise setup_error(label(volume), error) from error
+                    raise volume_error(volume, error) from error
 
     async def _warn_of_hidden_paths(self, pod: Pod, declared: Sequence[Content]) -> None:
         for path in await in_thread(self._node_paths.forbidden_paths, declared):
@@ -314,7 +314,7 @@ class PodVolumes:
         try:
             content, is_new = await in_thread(create, content)
         except (ConfigError, OSError) as error:
-            raise setup_error(label(content), error) from error
+            raise volume_error(content, error) from error
         # A PV that is older than this agent may have had data, for example before the cluster was
         # restored from a backup. So warn if its directory was missing.
         created_at = pv.metadata.creation_timestamp
@@ -350,7 +350,7 @@ class PodVolumes:
                 try:
                     path = await self._disks.mount(volume, pod_dir / volume.name, group, policy)
                 except (ConfigError, OSError) as error:
-                    raise setup_error(label(volume), error) from error
+                    raise volume_error(volume, error) from error
                 volume_paths[volume.name] = path
         self._last_written[uid] = written
         if group is not None:
@@ -409,7 +409,7 @@ class PodVolumes:
         except NotMounted:
             raise
         except (ConfigError, OSError) as error:
-            raise setup_error(label(volume), error) from error
+            raise volume_error(volume, error) from error
 
     async def _expand(self, mount: Expandable, size: str) -> None:
         """Grow a mounted volume. Raises ExpansionError. Kubernetes: a plugin's `NodeExpand`."""

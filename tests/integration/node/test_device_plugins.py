@@ -1,7 +1,6 @@
 """Device plugins: a small plugin on grpcio against a node agent."""
 
 import asyncio
-import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -146,14 +145,17 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
             await node.watch_until(lambda: health(node.pod("first"))["c"] == "Unhealthy")
         await node.watch_until(lambda: counts(node) == ("3", "0"))
 
+        node.run("early", containers=[gpu_container(1)])
+        await node.watch_until(lambda: node.pod("early").status.phase == "Failed")
+        assert "no healthy devices present" in node.pod("early").status.message
+
         script = f"test -c /dev/gpu && test -s /driver && printf $GPUS > {MESSAGE}"
-        node.run(
-            "next", containers=[gpu_container(3, script=script, terminationMessagePath=MESSAGE)]
-        )
-        await node.watch_until(lambda: "is not registered" in json.dumps(node.events("next")))
-        node.delete("first", grace_s=0)
-        await node.watch_until(lambda: "Killing" in dict(node.events("first")))
         async with registered(node.config.data_dir) as plugin:
+            await node.watch_until(lambda: counts(node) == ("3", "3"))
+            node.delete("first", grace_s=0)
+            await node.watch_until(lambda: "Killing" in dict(node.events("first")))
+            main = gpu_container(3, script=script, terminationMessagePath=MESSAGE)
+            node.run("next", containers=[main])
             assert (await node.ended("next")).message == "c,b,a"
             assert plugin.started == [["c", "b", "a"]]
 
@@ -221,7 +223,7 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
         assert edits == {"sidecar": "c", "init": "b", "main": "b"}
     async with running(data_dir) as agent:
         assert agent.socket.counts() == {GPU: (0, 0)}
-        with pytest.raises(StartError, match=f"the device plugin of {GPU} is not registered"):
+        with pytest.raises(Rejected, match="no healthy devices present"):
             await agent.allocate("db", gpu_container(1))
         async with registered(data_dir):
             await agent.wait_for_counts(3, 3)
@@ -229,24 +231,20 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
             assert await agent.allocate("web", gpu_container(1), inits=inits) == edits
 
 
-async def test_a_strict_node_rejects_a_pod_whose_plugin_is_disconnected(tmp_path: Path) -> None:
-    def check(agent: Agent, uid: str) -> None:
-        pod = builders.pod(uid, uid=uid, containers=[gpu_container(1)])
-        agent.socket.devices.require_plugins(pod)
-
+async def test_a_pod_whose_plugin_is_disconnected_is_rejected(tmp_path: Path) -> None:
     refusal = f"no healthy devices present; cannot allocate unhealthy devices {GPU}"
     async with running(tmp_path) as agent:
         async with registered(tmp_path):
             await agent.wait_for_counts(3, 3)
-            check(agent, "web")
             await agent.allocate("web", gpu_container(1))
         await agent.wait_for_counts(3, 0)
-        check(agent, "web")  # it has been admitted
+        with pytest.raises(StartError, match="is not registered"):  # admitted, so it waits
+            await agent.allocate("web", gpu_container(1))
         with pytest.raises(Rejected, match=refusal):
-            check(agent, "db")
+            await agent.allocate("db", gpu_container(1))
     async with running(tmp_path) as agent:
         with pytest.raises(Rejected, match=refusal):
-            check(agent, "web")
+            await agent.allocate("web", gpu_container(1))
 
 
 async def test_failed_allocate_releases_the_devices_of_the_pod(tmp_path: Path) -> None:

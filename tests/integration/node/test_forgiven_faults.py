@@ -1,4 +1,4 @@
-"""Faults of a pod that a default node forgives and reports, and that a strict node exposes."""
+"""Faults of a pod that a node exposes as a kubelet does, and the two that `--no-strict` hides."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -19,7 +19,6 @@ from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.operations.images.loading import load_image
-from pybernetes.services.nodeagent.pods import startup
 from tests.support import pod_bench
 from tests.support.builders import pod_tree
 from tests.support.image_layers import Entry, busybox, folder, image, layer
@@ -32,11 +31,11 @@ pytestmark = [pytest.mark.needs("root", "busybox")]
 
 BOX = "localhost:1/box:1"
 """A loaded image whose registry does not exist. It declares the VOLUME /data/db."""
-IN_BOTH_MODES = pytest.mark.parametrize("strict", [False, True], ids=["default", "strict"])
+IN_BOTH_MODES = pytest.mark.parametrize("strict", [True, False], ids=["default", "no-strict"])
 
 
 @asynccontextmanager
-async def node_with_box(tmp_path, *, strict):
+async def node_with_box(tmp_path, *, strict=True):
     seed = layer(folder("data"), folder("data/db"), Entry("data/db/seed", b""))
     box = image(busybox(), seed, Env=["PATH=/bin"], Volumes={"/data/db": {}})
     spec = ClusterSpec(tmp_path / "cluster", runtime="process", images="always")
@@ -106,31 +105,22 @@ async def test_an_image_volume_inside_a_mounted_volume(tmp_path, strict):
         assert messages(node, "sound", FORGIVEN) == []
 
 
-@IN_BOTH_MODES
-async def test_a_capability_with_the_prefix_cap(tmp_path, strict):
-    async with node_with_box(tmp_path, strict=strict) as node:
+async def test_a_capability_with_the_prefix_cap(tmp_path):
+    async with node_with_box(tmp_path) as node:
         for name, added in (("faulty", "CAP_CHOWN"), ("sound", "CHOWN")):
             context = {"capabilities": {"drop": ["ALL"], "add": [added]}}
             node.run(name, containers=box("chown 7 /data/db/seed", securityContext=context))
         assert (await node.ended("sound")).exit_code == 0
-        assert (await node.ended("faulty")).exit_code == (1 if strict else 0)
-        if not strict:
-            assert (await event(node, "faulty", FORGIVEN)).endswith("Write CHOWN.")
+        assert (await node.ended("faulty")).exit_code == 1
 
 
-@IN_BOTH_MODES
-async def test_a_relative_working_directory(tmp_path, strict):
-    async with node_with_box(tmp_path, strict=strict) as node:
+async def test_a_relative_working_directory(tmp_path):
+    async with node_with_box(tmp_path) as node:
         node.run("faulty", containers=box("test -d db", workingDir="data"))
-        if strict:
-            assert "must be an absolute path" in await event(node, "faulty", "Failed")
-        else:
-            assert "Write an absolute path" in await event(node, "faulty", FORGIVEN)
-            assert (await node.ended("faulty")).exit_code == 0
+        assert "must be an absolute path" in await event(node, "faulty", "Failed")
 
 
-@IN_BOTH_MODES
-async def test_a_pv_of_another_node(tmp_path, strict):
+async def test_a_pv_of_another_node(tmp_path):
     elsewhere = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["other"]}
     pv_spec = {
         "claimRef": {"namespace": "default", "name": "data", "uid": "claim"},
@@ -142,7 +132,7 @@ async def test_a_pv_of_another_node(tmp_path, strict):
         "spec": {"volumeName": "disk"},
         "status": {"phase": "Bound"},
     }
-    async with node_with_box(tmp_path, strict=strict) as node:
+    async with node_with_box(tmp_path) as node:
         node.api.put(PersistentVolume, {"metadata": {"name": "disk"}, "spec": pv_spec})
         node.api.put(PersistentVolumeClaim, claim)
         node.run(
@@ -150,14 +140,10 @@ async def test_a_pv_of_another_node(tmp_path, strict):
             containers=box("true", volumeMounts=[{"name": "data", "mountPath": "/mnt"}]),
             volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
         )
-        if strict:
-            assert "NodeAffinity check failed" in await event(node, "faulty", "FailedMount")
-        else:
-            assert "nodeAffinity of PV disk" in await event(node, "faulty", FORGIVEN)
-            assert (await node.ended("faulty")).exit_code == 0
+        assert "NodeAffinity check failed" in await event(node, "faulty", "FailedMount")
 
 
-async def test_a_default_node_too_grants_the_group_in_a_pvs_annotation(tmp_path):
+async def test_a_node_grants_the_group_in_a_pvs_annotation(tmp_path):
     pv = {
         "metadata": {"name": "disk", "annotations": {"pv.beta.kubernetes.io/gid": "1234"}},
         "spec": {
@@ -170,7 +156,7 @@ async def test_a_default_node_too_grants_the_group_in_a_pvs_annotation(tmp_path)
         "spec": {"volumeName": "disk"},
         "status": {"phase": "Bound"},
     }
-    async with node_with_box(tmp_path, strict=False) as node:
+    async with node_with_box(tmp_path) as node:
         node.api.put(PersistentVolume, pv)
         node.api.put(PersistentVolumeClaim, claim)
         mounts = [{"name": "data", "mountPath": "/mnt"}]
@@ -182,9 +168,8 @@ async def test_a_default_node_too_grants_the_group_in_a_pvs_annotation(tmp_path)
         assert (await node.ended("member")).exit_code == 0
 
 
-@IN_BOTH_MODES
-async def test_a_pod_that_a_scheduler_has_bound_to_the_wrong_node(tmp_path, strict):
-    async with node_with_box(tmp_path, strict=strict) as node:
+async def test_a_pod_that_a_scheduler_has_bound_to_the_wrong_node(tmp_path):
+    async with node_with_box(tmp_path) as node:
         name = node.config.node_name
         taints = {"spec": {"taints": [{"key": "ill", "effect": "NoExecute"}]}}
         node.api.store.patch(ObjectRef("", "nodes", "", name), taints, "merge", "")
@@ -211,27 +196,12 @@ async def test_a_pod_that_a_scheduler_has_bound_to_the_wrong_node(tmp_path, stri
         await node.watch_until(lambda: len(outcomes()) == 3)
         assert outcomes() == {
             "sound": "Succeeded",
-            "tainted": "TaintToleration" if strict else "Succeeded",
-            "selective": "NodeAffinity" if strict else "Succeeded",
+            "tainted": "TaintToleration",
+            "selective": "NodeAffinity",
         }
 
 
-async def test_a_crash_during_the_startup_check_is_reported(tmp_path, monkeypatch):
-    monkeypatch.setattr(startup, "BUSY_MAX_S", 600)  # however slow the machine is
-    # The loop keeps the process busy, and so unready, for half a second.
-    crash = "sleep 0.5 & while kill -0 $!; do :; done; exit 1"
-    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u"}
-    async with node_with_box(tmp_path, strict=False) as node:
-        containers = box(crash, ports=[{"containerPort": 8080}])
-        tree = pod_tree(
-            "web", node=node.config.node_name, containers=containers, restartPolicy="Always"
-        )
-        tree["metadata"]["ownerReferences"] = [owner | {"controller": True}]
-        node.api.put(Pod, tree)
-        assert "Add a readinessProbe" in await event(node, "web", FORGIVEN)
-
-
-async def test_a_strict_node_waits_for_a_kubelets_sync_and_pull_back_off(tmp_path):
+async def test_a_node_waits_for_a_kubelets_sync_and_pull_back_off(tmp_path):
     clock = MovableClock()
     use_cluster_clock(clock)
 
@@ -259,7 +229,7 @@ async def test_a_strict_node_waits_for_a_kubelets_sync_and_pull_back_off(tmp_pat
             if (found.involved_object.name, found.reason) == ("missing", "Pulling")
         )
 
-    async with node_with_box(tmp_path, strict=True) as node:
+    async with node_with_box(tmp_path) as node:
         put_settings("settings", "blue")
         run_with_settings("reader", "settings")
         node.run("missing", containers=box("true", image="localhost:1/missing:1"))

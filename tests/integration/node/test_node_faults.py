@@ -200,7 +200,7 @@ def test_a_stopped_node_dies_silently_and_returns_as_after_a_reboot(nodes):
         )
         connection.kill()
     until(lambda: nodes.server()["restartCount"], 1)
-    assert nodes.server()["lastState"]["terminated"]["reason"] == "ContainerStatusUnknown"
+    assert nodes.server()["lastState"]["terminated"]["reason"] == "Unknown"
     until(nodes.fetch, ["ok"])
     assert nodes.status("node", "node-1")["nodeInfo"]["bootID"] != boot_id
     until(lambda: "has been rebooted" in nodes.kubectl("get", "events"))

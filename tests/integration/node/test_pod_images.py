@@ -115,7 +115,7 @@ def test_loaded_image_is_found_by_its_short_name(pyb: Pyb, tmp_path: Path) -> No
     load_image(
         pyb.cluster.spec, str(docker_archive(tmp_path / "saved", web_image(), "shop:dev")), ""
     )
-    pyb.apply(pod("shop", "shop:dev", args=["exec sleep 1000"], imagePullPolicy="Always"))
+    pyb.apply(pod("shop", "shop:dev", args=["exec sleep 1000"]))
     pyb.wait(Pod, "shop", "Ready")
     pyb.settle()
     status = pyb.get(Pod, "shop").status.container_statuses[0]

@@ -96,7 +96,7 @@ async def test_image_is_pulled_and_its_config_is_applied(
     assert pulled_image.id not in [each.id for each in await bench.runtime.images()]
 
 
-async def test_digest_is_requested_only_for_new_credentials_and_docker_login_serves_all_pods(
+async def test_always_asks_the_registry_even_for_a_digest_and_docker_login_serves_all_pods(
     bench: Bench, registry: ImageRegistry, name: str, tmp_path: Path
 ) -> None:
     digest = registry.tags[name.partition("/")[2]]
@@ -115,8 +115,8 @@ async def test_digest_is_requested_only_for_new_credentials_and_docker_login_ser
 
     await bench.sandbox()
     assert await sends_requests(pinned, logins=secret)
-    assert not await sends_requests(pinned, logins=secret)
     if bench.kind != "docker":  # which has cached the manifest, and checks no credentials
+        assert await sends_requests(pinned, logins=secret)
         with pytest.raises(StartError) as denied:
             await sends_requests(pinned)
         assert denied.value.reason == "ErrImagePull"
@@ -124,8 +124,6 @@ async def test_digest_is_requested_only_for_new_credentials_and_docker_login_ser
     auths = {registry.host: {"identitytoken": "an-identity-token"}}
     (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
     assert await sends_requests(name)
-    await sends_requests(pinned)
-    assert not await sends_requests(pinned)
     registry.rate_limited = lambda each: "/manifests/" in each.path
     with pytest.raises(StartError, match="toomanyrequests|Too Many Requests"):
         await sends_requests(name)

@@ -266,19 +266,19 @@ SETTINGS = {
     ),
     "unknown-capability": Row(
         security=adding("FLY"),
-        ours="CreateContainerError: .*FLY.*",
+        ours="started",
         containerd="started",
     ),
     "capability-with-prefix": Row(
         script="grep CapEff /proc/self/status",
         security={"capabilities": {"drop": ["ALL"], "add": ["CAP_CHOWN"]}},
-        ours="CapEff:\t0+1",
+        ours="CapEff:\t0+",
         containerd="CapEff:\t0+",
     ),
     "relative-working-directory": Row(
         script="pwd",
         container={"workingDir": "bin"},
-        ours="/bin",
+        ours="CreateContainerError: .*absolute path.*",
         containerd="StartError: .*absolute path.*",
     ),
     "selinux-options": Row(

@@ -33,15 +33,6 @@ def without_known(ours: State, reference: State) -> tuple[State, State]:
 
 
 def _reboot(ours: State, reference: State) -> list[str]:
-    lost = [
-        key for key, value in reference.items() if value == "Unknown" and key.endswith("reason")
-    ]
-    for key in lost:
-        if ours.get(key) == "Unknown":  # a strict node has containerd's values
-            continue
-        code = key.replace(".reason", ".exitCode")
-        reference[key] = "ContainerStatusUnknown"
-        reference[code] = {255: 137}.get(reference[code], reference[code])
     # The kubelet removes the runs of init containers, and mounts before its caches are filled.
     removed = [key for key in reference if reference[key] == [NO_LOG]]
     if not reference.get("rebooted"):

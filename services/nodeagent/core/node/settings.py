@@ -23,11 +23,14 @@ KIND: Final = "KubeletConfiguration"
 SYNC_FREQUENCY_S: Final = 60.0
 SYNC_JITTER: Final = 0.5
 """A kubelet lengthens each sync period by up to this share."""
+IMAGE_GC_AGE_MIN_S: Final = 120.0
 
 _NANOSECONDS_PER_S: Final = 1e9
 _PERCENT_MAX: Final = 100
 _RESTART_PERIOD_MAX_S: Final = 300
 _LOG_FILES_MIN: Final = 2
+_CPU_QUOTA_PERIOD_MIN_S: Final = 0.001
+_CPU_QUOTA_PERIOD_MAX_S: Final = 1.0
 _RESERVABLE: Final = ("cpu", "memory", "ephemeral-storage", "pid")
 
 _IGNORED_FIELDS: Final = """
@@ -119,7 +122,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Disk usage at which image garbage collection starts."""
     image_gc_low: int = msgspec.field(name="imageGCLowThresholdPercent", default=80)
     """Disk usage at which image garbage collection stops."""
-    image_gc_age_min: Seconds = msgspec.field(name="imageMinimumGCAge", default=Seconds(120))
+    image_gc_age_min: Seconds = msgspec.field(
+        name="imageMinimumGCAge", default=Seconds(IMAGE_GC_AGE_MIN_S)
+    )
+    """0 stands for the default."""
     image_gc_age_max: Seconds = msgspec.field(name="imageMaximumGCAge", default=Seconds(0))
     """Images unused for this long are deleted regardless of disk usage; 0 disables this."""
     shutdown_grace_period: Seconds = Seconds(0)
@@ -140,11 +146,14 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     def __post_init__(self) -> None:
         self.thresholds()  # raises for invalid ones
         self._check_shutdown()
+        self._check_image_ages()
         for name in ("kube_reserved", "system_reserved"):
             _check_reserved(_camel(name), getattr(self, name))
         for name in ("max_pods", "eviction_max_pod_grace_period", "sync_frequency"):
             if getattr(self, name) < 0:
                 raise ValueError(f"{_camel(name)}: must not be a negative number")
+        if not _CPU_QUOTA_PERIOD_MIN_S <= self.cpu_quota_period <= _CPU_QUOTA_PERIOD_MAX_S:
+            raise ValueError("cpuCFSQuotaPeriod: must be between 1ms and 1sec, inclusive")
         if self.container_log_max_files < _LOG_FILES_MIN:
             raise ValueError("containerLogMaxFiles: must be greater than 1")
         if not 0 <= self.image_gc_low < self.image_gc_high <= _PERCENT_MAX:
@@ -171,10 +180,14 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         }
         return {name: value for name, value in values.items() if value is not None}
 
-    def resync_s(self, *, with_jitter: bool) -> float:
-        """Return the time between a running pod's syncs; `with_jitter`, a kubelet's longest."""
+    def resync_s(self) -> float:
+        """Return the time between a running pod's syncs, which is a kubelet's longest."""
         period_s = self.sync_frequency or SYNC_FREQUENCY_S
-        return period_s * (1 + SYNC_JITTER) if with_jitter else float(period_s)
+        return period_s * (1 + SYNC_JITTER)
+
+    def image_gc_age_min_s(self) -> float:
+        """Return how long an unused image is kept at least."""
+        return self.image_gc_age_min or IMAGE_GC_AGE_MIN_S
 
     def thresholds(self) -> tuple[Threshold, ...]:
         """Return the eviction thresholds. Raises ValueError."""
@@ -187,6 +200,16 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             graces=self.eviction_soft_grace_period,
             reclaims=self.eviction_minimum_reclaim,
         )
+
+    def _check_image_ages(self) -> None:
+        if self.image_gc_age_min < 0:
+            raise ValueError("imageMinimumGCAge: must not be negative")
+        if self.image_gc_age_max < 0:
+            raise ValueError("imageMaximumGCAge: must not be negative")
+        age_min_s = self.image_gc_age_min_s()
+        if 0 < self.image_gc_age_max <= age_min_s:
+            text = f"must be greater than imageMinimumGCAge, which is {age_min_s:g}s"
+            raise ValueError(f"imageMaximumGCAge: {text}")
 
     def _check_shutdown(self) -> None:
         total = self.shutdown_grace_period

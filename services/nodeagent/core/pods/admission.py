@@ -2,8 +2,7 @@
 
 Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go.
 
-Differs: extended resources are not rechecked, because other clients can change them. Unless the
-node is strict, neither are taints, and node labels only for a pod that has bypassed the scheduler.
+Differs: extended resources are not rechecked, because other clients can change them.
 A critical pod is admitted as if no other pod used any resources, and does not preempt them.
 """
 
@@ -24,7 +23,6 @@ from ..node.features import node_features
 from ..resources.pressure import MEMORY
 from .critical import is_critical
 from .identity import has_strict_groups
-from .mirrors import is_static
 from .qos import qos_class
 from .resize import with_allocated_resources
 from .sysctls import SAFE_SINCE_37, forbidden_reason
@@ -164,14 +162,6 @@ def _check_ports(pod: Pod, active: Iterable[Pod]) -> Rejection | None:
         message = "node(s) didn't have free ports for the requested pod ports"
         return Rejection("NodePorts", f"Predicate NodePorts failed: {message}")
     return None
-
-
-def needs_affinity_check(pod: Pod) -> bool:
-    """Return whether a pod has a node selector or affinity, and has bypassed the scheduler."""
-    affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
-    was_scheduled = any(condition.type == "PodScheduled" for condition in pod.status.conditions)
-    is_exempt = is_static(pod) or was_scheduled
-    return bool(pod.spec.node_selector or affinity) and not is_exempt
 
 
 def affinity_refusal(pod: Pod, node: Node) -> Rejection | None:

@@ -26,11 +26,12 @@ DEFAULT = frozenset(_DEFAULT.split())
 
 
 def capabilities(security: Security) -> frozenset[str]:
-    """Return a container's capability set. Raises ValueError for an unknown capability."""
+    """Return a container's capability set."""
     if security.privileged:
         return frozenset(NAMES)
-    added = _normalize("add", security.add)
-    dropped = _normalize("drop", security.drop)
+    known = as_in_containerd(security)
+    added = frozenset(map(str.upper, known.add))
+    dropped = frozenset(map(str.upper, known.drop))
     base: frozenset[str]
     if "ALL" in dropped:
         base = frozenset()
@@ -53,12 +54,3 @@ def as_in_containerd(security: Security) -> Security:
 def numbers(names: Iterable[str]) -> list[int]:
     """Return the kernel's numbers of capabilities."""
     return sorted(map(NAMES.index, names))
-
-
-def _normalize(field: str, names: Iterable[str]) -> frozenset[str]:
-    """Return the names in upper case and without `CAP_`. Raises ValueError for an unknown one."""
-    capabilities = frozenset(name.upper().removeprefix("CAP_") for name in names)
-    if unknown := capabilities - {"ALL", *NAMES}:
-        text = f'securityContext.capabilities.{field}: unknown capability "{min(unknown)}"'
-        raise ValueError(text)
-    return capabilities

@@ -54,6 +54,14 @@ class ConfigError(Exception):
 class NotMounted(ConfigError):
     """A volume cannot be mounted yet; the pod's containers wait for it."""
 
+    event = "FailedMount"
+
+
+class NotMapped(NotMounted):
+    """A raw block volume cannot be set up yet."""
+
+    event = "FailedMapVolume"
+
 
 @dataclass(frozen=True, slots=True)
 class TokenKey:
@@ -93,8 +101,6 @@ class References:
     persistent_volumes: Mapping[str, PersistentVolume | None] = field(default_factory=dict)
     files: Mapping[tuple[str, str], str] = field(default_factory=dict)
     """Contents of env files, by volume and path."""
-    is_strict: bool = False
-    """Whether, as for a kubelet, an env file must exist and an empty value counts as missing."""
     allocatable: Mapping[str, str] = field(default_factory=dict)
     """The node's allocatable resources."""
 
@@ -312,14 +318,12 @@ def _variable_value(
 
 def _file_value(ref: FileKeySelector, references: References) -> str | None:
     text = references.files.get((ref.volume_name, ref.path))
-    if text is None and references.is_strict:  # even if the reference is optional
+    if text is None:  # even if the reference is optional
         raise ConfigError(f"couldn't parse env file: {ref.volume_name}/{ref.path} does not exist")
     try:
-        value = None if text is None else value_of(text, ref.key)
+        value = value_of(text, ref.key) or None  # an empty value counts as missing
     except ValueError as error:
         raise ConfigError(f"couldn't parse env file: {error}") from error
-    if references.is_strict:
-        value = value or None
     if value is None and not ref.optional:
         where = f"{ref.volume_name}/{ref.path}"
         raise ConfigError(f'environment variable key "{ref.key}" not found in file "{where}"')

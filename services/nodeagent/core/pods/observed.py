@@ -17,6 +17,9 @@ START_ERROR_CODE = 128
 UNKNOWN = "ContainerStatusUnknown"
 UNKNOWN_CODE = 137
 """The exit code of a run whose real one is not known."""
+# The reason and exit code of a run that a reboot has ended. Source: containerd.
+REBOOTED = "Unknown"
+REBOOTED_CODE = 255
 
 
 class Phase(Enum):
@@ -86,8 +89,6 @@ class ContainerRun:
     """The enforced resource limits; None if the runtime enforces none."""
     pid: int = 0
     """Host PID of the container's first process; 0 if there is none on this host."""
-    is_exiting: bool = False
-    """The engine still reports the container as running, but its process was not found."""
     spec_image: str = ""
     """The image as written in the pod spec; empty if unknown."""
     is_lost: bool = False

@@ -23,27 +23,6 @@ class Kind(Enum):
     LIVENESS = "Liveness"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Timing:
-    """When a node probes containers, and reports them ready."""
-
-    ticked: frozenset[Kind]
-    """The probes that run at a kubelet's ticks. The others begin as soon as they may."""
-    checks_startup: bool
-    """Whether a container without probes is ready only after a check that it keeps running."""
-    tries_startup_early: bool = False
-    """Whether a ticked startup probe also runs when its delay ends. Only a success counts then."""
-
-
-KUBELET_TIMING: Final = Timing(ticked=frozenset(Kind), checks_startup=False)
-DEFAULT_TIMING: Final = Timing(
-    ticked=frozenset({Kind.STARTUP, Kind.LIVENESS}), checks_startup=True, tries_startup_early=True
-)
-"""Differs: readiness comes sooner. Failures that can kill a container come no sooner."""
-SIMULATED_TIMING: Final = Timing(ticked=frozenset(), checks_startup=True)
-"""For simulated containers, which an early probe cannot kill."""
-
-
 def first_tick_s(origin_s: float, period_s: float, *, earliest_s: float) -> float:
     """Return the first of the times `origin_s`, `origin_s + period_s`, ... from `earliest_s` on."""
     periods = math.ceil((earliest_s - origin_s) / period_s)

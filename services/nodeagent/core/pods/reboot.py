@@ -1,9 +1,9 @@
 """Corrects what a runtime reports of a pod after its node's reboot. Pure.
 
-After a reboot, the runtime may have lost a run. It may also report success for a run that the
-shutdown has cut short. Both kinds get the reason `UNKNOWN` and the nonzero exit code
-`UNKNOWN_CODE`, unless the pod's status says how the lost run ended. `pods/termination.py` applies
-the corrections.
+After a reboot, the runtime may have lost a run. Such a run gets the kubelet's reason `UNKNOWN`,
+unless the pod's status says how it ended. The runtime may also report success for a run that the
+shutdown has cut short, which gets containerd's reason `REBOOTED`. Both kinds have a nonzero exit
+code. `pods/termination.py` applies the corrections.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
@@ -15,15 +15,12 @@ from typing import Final
 from pybernetes.api.core_v1 import ContainerState, ContainerStatus, Pod
 
 from .ephemeral_containers import all_containers
-from .observed import UNKNOWN, UNKNOWN_CODE, ContainerRun, Observed, Phase
+from .observed import REBOOTED, REBOOTED_CODE, UNKNOWN, UNKNOWN_CODE, ContainerRun, Observed, Phase
 from .restarts import should_restart
 
 LOST: Final = "The container could not be located after the node restarted"
 INTERRUPTED: Final = "The node shut down, and the container exited with code 0 on its stop signal"
 KILLED_CODE: Final = 137
-# The reason and exit code of a run that has ended while containerd was down. Source: containerd.
-CONTAINERD_UNKNOWN: Final = "Unknown"
-CONTAINERD_UNKNOWN_CODE: Final = 255
 
 
 def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
@@ -39,7 +36,7 @@ def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
 
 def as_interrupted(run: ContainerRun) -> ContainerRun:
     """Return a run as failed: it exited with 0 only because a shutdown told it to stop."""
-    return replace(run, exit_code=UNKNOWN_CODE, reason=UNKNOWN, message=INTERRUPTED)
+    return replace(run, exit_code=REBOOTED_CODE, reason=REBOOTED, message=INTERRUPTED)
 
 
 def killed_runs(observed: Observed) -> Iterator[ContainerRun]:
@@ -52,21 +49,7 @@ def killed_runs(observed: Observed) -> Iterator[ContainerRun]:
 
 def as_powered_off(run: ContainerRun) -> ContainerRun:
     """Return a killed run as it would look after a power loss, when nothing sees its exit."""
-    return replace(run, finished_at=run.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN)
-
-
-def as_in_containerd(observed: Observed) -> Observed:
-    """Return a pod's state with containerd's exit code and reason for the runs that a reboot ended.
-
-    A lost run stays as it is, because the kubelet too reports `UNKNOWN` for it.
-    """
-    runs = [
-        replace(run, exit_code=CONTAINERD_UNKNOWN_CODE, reason=CONTAINERD_UNKNOWN)
-        for history in observed.runs.values()
-        for run in history
-        if run.reason == UNKNOWN and not run.is_lost
-    ]
-    return observed.with_runs(runs) if runs else observed
+    return replace(run, finished_at=run.started_at, exit_code=REBOOTED_CODE, reason=REBOOTED)
 
 
 def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:

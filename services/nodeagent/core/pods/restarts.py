@@ -63,8 +63,7 @@ class Retry:
 
 
 QUICK_RETRY = Retry(initial_s=1, max_s=60)
-KUBELET_PULL_RETRY = Retry(initial_s=10, max_s=300)
-"""The kubelet's ImagePullBackOff."""
+"""For all failures but those of a pull, whose delays are in `contracts/waits.py`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Node
 
-from ..pods.observed import Observed, Phase
-from ..pods.reboot import CONTAINERD_UNKNOWN, CONTAINERD_UNKNOWN_CODE
+from ..pods.observed import REBOOTED, REBOOTED_CODE, Observed, Phase
 
 FIRST_BOOT: Final = ""
 
@@ -46,8 +45,8 @@ def without_earlier_boots(observed: Observed, boot: str, now: datetime) -> Obser
             run,
             phase=Phase.EXITED,
             finished_at=now,
-            exit_code=CONTAINERD_UNKNOWN_CODE,
-            reason=CONTAINERD_UNKNOWN,
+            exit_code=REBOOTED_CODE,
+            reason=REBOOTED,
         )
         for run in observed.running()
         if not is_of_boot(run.id, boot)

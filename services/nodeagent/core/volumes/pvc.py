@@ -19,8 +19,8 @@ from pybernetes.machinery import well_known
 from pybernetes.rules import volumes
 from pybernetes.rules.node_selectors import matches
 
-from ..pods.environment import NotMounted, References
-from .kinds import Csi, Host, Local, Remote
+from ..pods.environment import NotMapped, NotMounted, References
+from .kinds import Content, Csi, Host, Local, Remote, label
 
 GID_ANNOTATION = "pv.beta.kubernetes.io/gid"
 GID_MAX = (1 << 31) - 1
@@ -111,8 +111,7 @@ def _resolve_pv(
     spec = pv.spec
     node = pv.metadata.labels.get(local_volumes.NODE)  # the node that holds the PV's directory
     if node is not None and node != pod.spec.node_name:
-        text = f'MountVolume.NodeAffinity check failed for volume "{pv_name}"'
-        raise NotMounted(f"{text} : it is on {node}")
+        raise affinity_error(pv, f"it is on {node}")
     if (path := spec.host_path) is not None:
         return Host(volume.name, path.path, path.type or "", read_only, volume=pv_name)
     is_device = spec.volume_mode == "Block"
@@ -185,6 +184,21 @@ def _is_exclusive(pv: PersistentVolume) -> bool:
 def setup_error(volume_name: str, reason: object) -> NotMounted:
     """Return the error of a volume that cannot be mounted."""
     return NotMounted(f'MountVolume.SetUp failed for volume "{volume_name}" : {reason}')
+
+
+def volume_error(content: Content, reason: object) -> NotMounted:
+    """Return the error of a volume that cannot be set up, as a file system or as a raw device."""
+    if not (isinstance(content, Csi | Local) and content.is_device):
+        return setup_error(label(content), reason)
+    operation = "MapPodDevice" if isinstance(content, Csi) else "EvalHostSymlinks"
+    return NotMapped(f'MapVolume.{operation} failed for volume "{label(content)}" : {reason}')
+
+
+def affinity_error(pv: PersistentVolume, reason: str) -> NotMounted:
+    """Return the error of a PV that belongs on another node. Its event is always FailedMount."""
+    operation = "MapVolume" if pv.spec.volume_mode == "Block" else "MountVolume"
+    name = pv.metadata.name
+    return NotMounted(f'{operation}.NodeAffinity check failed for volume "{name}" : {reason}')
 
 
 def unmounted_error(volume: Volume, reason: str) -> NotMounted:

@@ -23,9 +23,6 @@ PULL_TIMEOUT_S = 3600.0
 class CriImages:
     """The client of the CRI image service."""
 
-    checks_access = False
-    """False, because `find_image` does not check whether a pod's credentials allow the image."""
-
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
         self.sandbox_image = ""

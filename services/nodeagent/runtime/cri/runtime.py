@@ -65,7 +65,9 @@ class CriRuntime(ContainerRuntime):
         self._client = CriClient(config)
         self._images = CriImages(self._client.channel)
         self._pulls = Pulls(
-            config.docker_login, ignored_mirrors=config.registry_mirrors, may_skip=not config.strict
+            config.docker_login,
+            ignored_mirrors=config.registry_mirrors,
+            keeps_local_images=config.keeps_local_images,
         )
         self._files = SandboxFiles(config.data_dir / "cri")
         self._logs = Logs(

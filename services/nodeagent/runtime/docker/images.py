@@ -36,9 +36,6 @@ OVERLAY_DRIVER = "overlay2"
 class DockerImages:
     """Image operations on the Docker engine."""
 
-    checks_access = False
-    """Any pod can find any of Docker's images, whichever credentials pulled it."""
-
     def __init__(self, docker: Docker, image_store: Path) -> None:
         self._docker = docker
         self._image_store = image_store

@@ -98,7 +98,9 @@ class DockerRuntime(ContainerRuntime):
         self._docker = connect()
         self._images = DockerImages(self._docker, config.image_dir or config.data_dir / "images")
         self._pulls = Pulls(
-            config.docker_login, ignored_mirrors=config.registry_mirrors, may_skip=not config.strict
+            config.docker_login,
+            ignored_mirrors=config.registry_mirrors,
+            keeps_local_images=config.keeps_local_images,
         )
         self._files = SandboxFiles(config.data_dir / "docker")
         self._containers = DockerContainers(config, self._docker)

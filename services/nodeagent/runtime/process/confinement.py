@@ -12,10 +12,10 @@ from pybernetes.engine.spec import Spec
 from pybernetes.linux.files import read_host_text
 
 from ...config import Config
-from ...core.pods.capabilities import numbers
+from ...core.pods.capabilities import capabilities, numbers
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED
 from ..protocol import ContainerConfig, SandboxConfig, StartError
-from ..refusals import granted_capabilities, refuse_apparmor, refuse_root, seccomp_text
+from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from .files import SandboxRecord
 
 PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
@@ -34,7 +34,7 @@ def with_security(
     refuse_root(_sandbox_config(sandbox), config, image_user=spec.user)
     refuse_apparmor(config)
     seccomp_json = seccomp_text(node, security.seccomp)
-    granted = granted_capabilities(config)
+    granted = capabilities(config.security)
     try:
         if security.seccomp == RUNTIME_DEFAULT:
             seccomp_json = json.dumps(runtime_default(granted))

@@ -25,9 +25,9 @@ from pybernetes.linux.pids import start_time
 from pybernetes.primitives.dataclass import dataclass
 
 from ...core.pods.observed import (
+    REBOOTED,
+    REBOOTED_CODE,
     START_ERROR,
-    UNKNOWN,
-    UNKNOWN_CODE,
     ContainerRun,
     Limits,
     Observed,
@@ -273,7 +273,7 @@ def _observe_run(run: Container) -> ContainerRun | None:
         return observed
     if (exited := run.exited()) is None:  # it has ended without a record of its exit
         return replace(
-            observed, finished_at=observed.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN
+            observed, finished_at=observed.started_at, exit_code=REBOOTED_CODE, reason=REBOOTED
         )
     reason = exit_reason(exited.code, is_oom_killed=exited.oom_killed)
     return replace(

@@ -100,13 +100,12 @@ class LocalImages:
         """`owners` says how this host stores the user and group of the files in an image."""
         self._node_network = node_network
         self._mode = config.images
-        self._is_strict = config.strict
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
         self._docker_login = config.docker_login
         directory = config.image_dir or config.data_dir / "images"
         self.store = UnpackingStore(directory.absolute(), owners)
-        self._pulls = Pulls(config.docker_login, may_skip=not config.strict)
+        self._pulls = Pulls(config.docker_login, keeps_local_images=config.keeps_local_images)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._waiting_chores: set[Callable[[], None]] = set()
         """The background jobs that are requested and have not begun."""
@@ -254,8 +253,7 @@ class LocalImages:
         lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
         async with lock:
             stored = self.find_usable(config)
-            is_always_pulled = config.pull_policy == "Always" and (name.tag or self._is_strict)
-            if stored is None or is_always_pulled:
+            if stored is None or config.pull_policy == "Always":
                 try:
                     stored = await self._puller.pull(name, logins)
                 except ImageError as error:
@@ -342,8 +340,6 @@ class _ContainerImageView:
 
     images: LocalImages
     config: ContainerConfig
-    checks_access: bool = True
-    """Tells `Pulls` that `find_image` hides images for which the pod lacks credentials."""
 
     async def find_image(self, name: str) -> Image | None:
         stored = self.images.find_usable(self.config)

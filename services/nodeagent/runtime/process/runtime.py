@@ -224,7 +224,7 @@ class ProcessRuntime(ContainerRuntime):
         if text := self._cgroups.not_enforced(cgroup, config.limits):
             emit("LimitsNotEnforced", text)
         if config.attempt == 0:
-            for text in forgiven_faults(spec, config):
+            for text in forgiven_faults(spec):
                 emit(FORGIVEN, text)
         if not spec.layers and self._node_config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'

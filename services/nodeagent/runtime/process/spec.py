@@ -36,7 +36,7 @@ def spec_of(
     """Return the spec of a container in its sandbox. Raises StartError if it is unsupported."""
     if mode.is_rootless and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
-    if node.strict and _is_relative(config.working_dir):
+    if config.working_dir and not config.working_dir.startswith("/"):
         text = f'workingDir "{config.working_dir}": Cwd must be an absolute path'  # as runc says
         raise StartError("CreateContainerError", text)
     # A mode that cannot mount leaves out optional mounts and the ServiceAccount token.
@@ -83,7 +83,7 @@ def spec_of(
         log_bytes_max=settings.container_log_max_size,
         log_files_max=settings.container_log_max_files,
         log_link=str(config.log_link or ""),
-        volumes_cover_mounts=node.strict and mode.has_namespaces,
+        volumes_cover_mounts=node.image_volumes_cover_mounts and mode.has_namespaces,
     )
     spec = image.apply(spec, config) if image else _without_image(spec, node, config)
     try:
@@ -93,14 +93,8 @@ def spec_of(
     return with_security(spec, node, sandbox, config)
 
 
-def _is_relative(working_dir: str) -> bool:
-    return bool(working_dir) and not working_dir.startswith("/")
-
-
-def forgiven_faults(spec: Spec, config: ContainerConfig) -> Iterator[str]:
-    """Describe each setting of a started container that would fail with containerd."""
-    if _is_relative(config.working_dir):
-        yield forgiven.relative_working_dir(config.working_dir)
+def forgiven_faults(spec: Spec) -> Iterator[str]:
+    """Describe each VOLUME of a container's image whose files containerd would not keep."""
     if not spec.volumes_cover_mounts:
         writable = [mount.target for mount in spec.mounts if not mount.read_only]
         yield from forgiven.nested_image_volumes(spec.volumes, writable)

@@ -57,6 +57,8 @@ async def test_an_image_that_cannot_be_removed_does_not_keep_the_others(tmp_path
     clock = FakeClock()
     runtime = RuntimeWithImages(config, clock)
     runtime.stored["broken"] = Image("broken", ("broken",), 1, used_at=clock.now())
-    collector = ImageGarbageCollector(config, Settings(image_gc_age_min=Seconds(0)), runtime, clock)
+    collector = ImageGarbageCollector(config, Settings(), runtime, clock)
+    await collector.remove_unused()  # it sees the images for the first time
+    clock.advance(timedelta(hours=2).total_seconds())
     await collector.remove_unused()
     assert set(runtime.stored) == {"used", "broken"}

@@ -11,6 +11,7 @@ import pytest
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
+    Node,
     Pod,
     Service,
 )
@@ -116,6 +117,7 @@ async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
     pod = pod_with("a", more=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}])
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
         api.put(ConfigMap, {"metadata": {"name": "a", "namespace": "default"}})
+        api.put(Node, {"metadata": {"name": config.node_name}})
         client = Outage(channel, field_manager="test")
         async with asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks)
@@ -136,11 +138,8 @@ async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
     assert [each.attempt for each in (await runtime.inspect("u")).running()] == [1]
 
 
-@pytest.mark.parametrize(
-    ("strict", "expected"), [(False, (137, "ContainerStatusUnknown")), (True, (255, "Unknown"))]
-)
-async def test_a_strict_node_reports_a_reboot_as_containerd_does(tmp_path, strict, expected):
-    config = replace(one_node.config(tmp_path, "127.99", "fake"), strict=strict)
+async def test_a_reboot_is_reported_as_containerd_does(tmp_path):
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await create_runtime(config, SystemClock())
     await runtime.start(lambda _uid: None)
     actions = one_node.actions(config, runtime)
@@ -151,4 +150,4 @@ async def test_a_strict_node_reports_a_reboot_as_containerd_does(tmp_path, stric
     termination.mark_interrupted(actions.pod_dir(pod), (await actions.observe(pod)).running())
     runtime.exit("u", name, 0)
     run = (await actions.observe(pod)).newest(name)
-    assert (run.exit_code, run.reason) == expected
+    assert (run.exit_code, run.reason) == (255, "Unknown")

@@ -5,7 +5,6 @@ import json
 
 import pytest
 
-from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.services.nodeagent.core.pods.resize import DEFERRED, Shortage
 from pybernetes.services.nodeagent.runtime.fake import FakeExec
 from pybernetes.services.nodeagent.runtime.protocol import StartError
@@ -76,29 +75,22 @@ async def test_an_image_volume_that_cannot_be_pulled_holds_up_only_its_container
         assert await node.messages("FailedSync") == []
 
 
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize(
     ("text", "optional", "error"),
     [(None, True, "couldn't parse env file"), ("K=''", False, 'key "K" not found in file')],
 )
-async def test_a_missing_env_file_or_an_empty_value_is_forgiven_unless_the_node_is_strict(
-    tmp_path, strict, text, optional, error
-):
+async def test_a_missing_env_file_or_an_empty_value_is_an_error(tmp_path, text, optional, error):
     ref = {"volumeName": "v", "path": "env", "key": "K", "optional": optional}
     main = container("main", "", env=[{"name": "V", "valueFrom": {"fileKeyRef": ref}}])
-    async with one_worker(tmp_path, strict=strict) as node:
+    async with one_worker(tmp_path) as node:
         node.run("web", containers=[main], volumes=[{"name": "v", "emptyDir": {}}])
         volume = node.actions.pod_dir(node.pod("web")) / "v"
         volume.mkdir(parents=True)
         if text is not None:
             (volume / "env").write_text(text)
         [status] = (await node.start("web")).container_statuses
-        forgiven = await node.messages(FORGIVEN)
-    if strict:
-        assert (status.state.waiting.reason, forgiven) == ("CreateContainerConfigError", [])
-        assert error in status.state.waiting.message
-    else:
-        assert (status.ready, len(forgiven)) == (True, 1)
+    assert status.state.waiting.reason == "CreateContainerConfigError"
+    assert error in status.state.waiting.message
 
 
 async def test_a_sleep_hook_ends_with_the_grace_period(tmp_path):

@@ -12,9 +12,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
+from pybernetes.contracts.waits import KUBERNETES, SHORT
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase
-from pybernetes.services.nodeagent.core.pods.probes import DEFAULT_TIMING, KUBELET_TIMING
 from pybernetes.services.nodeagent.pods.prober import Prober
 from pybernetes.services.nodeagent.pods.probes import PodProbes
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
@@ -23,14 +23,16 @@ from tests.support.loop import simulate
 from tests.support.one_node import UNUSED_APISERVER
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
-BOTH_TIMINGS = pytest.mark.parametrize("timing", [DEFAULT_TIMING, KUBELET_TIMING])
+BOTH_WAITS = pytest.mark.parametrize("waits", [SHORT, KUBERNETES])
 
 
 class Application(Prober):
     """A container that notes when each command is run, and passes while `is_well(time)`."""
 
-    def __init__(self, timing, is_well):
-        super().__init__(FakeRuntime(Config(), SystemClock()), timing=timing)
+    def __init__(self, waits, is_well):
+        super().__init__(
+            FakeRuntime(Config(), SystemClock()), first_probe_max_s=waits.first_probe_max_s
+        )
         self.times = {}
         self.is_well = is_well
 
@@ -40,14 +42,16 @@ class Application(Prober):
         return self.is_well(now_s), ""
 
 
-def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, reasons=None, **probes):
+def probe_times(
+    waits, *, is_well=lambda _: True, starts=(0,), for_s=65, reasons=None, is_ending=False, **probes
+):
     """Return the times of each probe of a container whose runs start at the times `starts`.
 
     The reasons of the pod's events are added to the list `reasons`.
     """
     fields = {f"{kind}Probe": {"exec": {"command": [kind]}, **probes[kind]} for kind in probes}
     pod = msgspec.convert(pod_tree(containers=[{"name": "main", "image": "app", **fields}]), Pod)
-    application = Application(timing, is_well)
+    application = Application(waits, is_well)
 
     async def main(_rng):
         loop = asyncio.get_running_loop()
@@ -57,7 +61,7 @@ def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, reason
             started_at = START + timedelta(seconds=starts[attempt])
             run = ContainerRun("main", attempt, str(attempt), "", "", Phase.RUNNING, started_at)
             now = START + timedelta(seconds=loop.time())
-            pod_probes.follow(pod, Observed(None, {"main": (run,)}), now)
+            pod_probes.follow(pod, Observed(None, {"main": (run,)}), now, is_ending=is_ending)
 
         client = ObjectsClient(dial(UNUSED_APISERVER, None), field_manager="test")
         recorder = EventRecorder(client, component="test", clock=SystemClock(), ids=SystemIds())
@@ -74,7 +78,7 @@ def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, reason
     return application.times
 
 
-@BOTH_TIMINGS
+@BOTH_WAITS
 @pytest.mark.parametrize(
     ("delay_s", "period_s", "expected"),
     [
@@ -85,27 +89,27 @@ def probe_times(timing, *, is_well=lambda _: True, starts=(0,), for_s=65, reason
         (62, 1, [62, 63, 64]),
     ],
 )
-def test_a_liveness_probe_skips_the_ticks_within_its_delay(timing, delay_s, period_s, expected):
+def test_a_liveness_probe_skips_the_ticks_within_its_delay(waits, delay_s, period_s, expected):
     probe = {"initialDelaySeconds": delay_s, "periodSeconds": period_s}
-    assert probe_times(timing, liveness=probe, for_s=64.5) == {"liveness": expected}
+    assert probe_times(waits, liveness=probe, for_s=64.5) == {"liveness": expected}
 
 
-@BOTH_TIMINGS
-def test_a_liveness_probe_waits_for_its_first_tick_after_the_startup_probe(timing):
+@BOTH_WAITS
+def test_a_liveness_probe_waits_for_its_first_tick_after_the_startup_probe(waits):
     times = probe_times(
-        timing,
+        waits,
         is_well=lambda now_s: now_s > 15,
         startup={"periodSeconds": 11, "failureThreshold": 9},
         liveness={"periodSeconds": 20},
     )
-    early_attempts = [0] if timing is DEFAULT_TIMING else []
+    early_attempts = [0] if waits is SHORT else []
     assert times == {"startup": [*early_attempts, 11, 22], "liveness": [40, 60]}
 
 
 @pytest.mark.parametrize("delay_s", [0, 3, 30])
-def test_by_default_a_startup_probe_passes_when_its_delay_ends_but_liveness_waits(delay_s):
+def test_with_short_waits_a_startup_probe_passes_when_its_delay_ends_but_liveness_waits(delay_s):
     times = probe_times(
-        DEFAULT_TIMING,
+        SHORT,
         startup={"initialDelaySeconds": delay_s, "periodSeconds": 30},
         readiness={"periodSeconds": 100},
         liveness={"periodSeconds": 10},
@@ -117,24 +121,28 @@ def test_by_default_a_startup_probe_passes_when_its_delay_ends_but_liveness_wait
 def test_the_failure_of_an_early_startup_probe_does_not_count(for_s, expected):
     probe = {"initialDelaySeconds": 3, "periodSeconds": 30, "failureThreshold": 1}
     reasons = []
-    times = probe_times(
-        DEFAULT_TIMING, is_well=lambda _: False, for_s=for_s, reasons=reasons, startup=probe
-    )
+    times = probe_times(SHORT, is_well=lambda _: False, for_s=for_s, reasons=reasons, startup=probe)
     assert times["startup"][0] == 3
     assert reasons == expected
 
 
-@BOTH_TIMINGS
-def test_the_ticks_go_on_across_a_restart(timing):
+@BOTH_WAITS
+def test_the_ticks_go_on_across_a_restart(waits):
     probe = {"initialDelaySeconds": 5, "periodSeconds": 20}
-    assert probe_times(timing, starts=(0, 27, 57), for_s=85, liveness=probe) == {
+    assert probe_times(waits, starts=(0, 27, 57), for_s=85, liveness=probe) == {
         "liveness": [20, 40, 80]
     }
 
 
-def test_by_default_a_readiness_probe_begins_when_its_delay_ends():
+def test_a_pod_that_the_node_terminates_keeps_only_its_readiness_probe():
+    probe = {"periodSeconds": 30}
+    times = probe_times(KUBERNETES, is_ending=True, readiness=probe, liveness=probe)
+    assert times.keys() == {"readiness"}
+
+
+def test_with_short_waits_a_readiness_probe_begins_when_its_delay_ends():
     probe = {"initialDelaySeconds": 10, "periodSeconds": 30}
-    assert probe_times(DEFAULT_TIMING, readiness=probe) == {"readiness": [10, 40]}
+    assert probe_times(SHORT, readiness=probe) == {"readiness": [10, 30, 60]}
 
 
 @pytest.mark.parametrize(
@@ -145,12 +153,12 @@ def test_by_default_a_readiness_probe_begins_when_its_delay_ends():
         (0, lambda now_s: now_s < 20, [1, 31, 31, 61]),  # becoming unready causes a sync
     ],
 )
-def test_a_strict_node_also_probes_readiness_when_it_syncs_the_pod(delay_s, is_well, expected):
+def test_a_node_also_probes_readiness_when_it_syncs_the_pod(delay_s, is_well, expected):
     probe = {"initialDelaySeconds": delay_s, "periodSeconds": 30}
-    times = probe_times(KUBELET_TIMING, is_well=is_well, readiness=probe)["readiness"]
+    times = probe_times(KUBERNETES, is_well=is_well, readiness=probe)["readiness"]
     assert times == expected
 
 
-def test_a_strict_node_probes_readiness_as_soon_as_the_startup_probe_has_passed():
-    times = probe_times(KUBELET_TIMING, startup={}, readiness={"periodSeconds": 60})
+def test_a_node_probes_readiness_as_soon_as_the_startup_probe_has_passed():
+    times = probe_times(KUBERNETES, startup={}, readiness={"periodSeconds": 60})
     assert times == {"startup": [10], "readiness": [10]}

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.component.config import ConfigError
+from pybernetes.contracts.waits import SHORT
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.resources.thresholds import Amount, Threshold
@@ -75,6 +76,12 @@ def test_zero_percent_disables_a_threshold() -> None:
         ),
         ({"containerLogMaxFiles": 1}, "containerLogMaxFiles: must be greater than 1"),
         ({"imageMinimumGCAge": "5"}, 'imageMinimumGCAge: time: missing unit in duration "5"'),
+        ({"imageMinimumGCAge": "-1s"}, "imageMinimumGCAge: must not be negative"),
+        ({"imageMaximumGCAge": "-1s"}, "imageMaximumGCAge: must not be negative"),
+        ({"imageMaximumGCAge": "2m"}, "imageMaximumGCAge: must be greater than"),
+        ({"imageMinimumGCAge": "0s", "imageMaximumGCAge": "1m"}, "imageMaximumGCAge: must be"),
+        ({"cpuCFSQuotaPeriod": "999us"}, "cpuCFSQuotaPeriod: must be between 1ms and 1sec"),
+        ({"cpuCFSQuotaPeriod": "2s"}, "cpuCFSQuotaPeriod: must be between 1ms and 1sec"),
         ({"imageGCLowThresholdPercent": 86}, "imageGCLowThresholdPercent: must be less"),
         ({"kubeReserved": {"gpu": "1"}}, "kubeReserved: cannot reserve 'gpu'"),
         ({"evictionHard": {"memory": "1Gi"}}, "evictionHard.memory: unsupported eviction signal"),
@@ -142,9 +149,9 @@ def test_flags_override_the_file_which_overrides_the_defaults() -> None:
     assert with_file_settings(Config(), Settings()) == Config()
 
 
-def test_a_strict_node_keeps_a_pressure_condition_as_long_as_a_kubelet():
+def test_short_waits_end_a_pressure_condition_sooner_than_a_kubelet():
     default = read_settings(None)
-    strict = read_settings(None, strict=True)
-    assert default.eviction_pressure_transition_period == 5
-    assert strict.eviction_pressure_transition_period == 300
-    assert strict.thresholds() == default.thresholds()
+    short = read_settings(None, SHORT)
+    assert default.eviction_pressure_transition_period == 300
+    assert short.eviction_pressure_transition_period == 5
+    assert short.thresholds() == default.thresholds()

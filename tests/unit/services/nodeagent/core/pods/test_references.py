@@ -42,7 +42,7 @@ def file(path, key="k"):
         ({"configMapKeyRef": {"name": "app", "key": "other"} | OPTIONAL}, None),
         ({"secretKeyRef": {"name": "other", "key": "k"} | OPTIONAL}, None),
         ({"fileKeyRef": file("good")}, "from a file"),
-        ({"fileKeyRef": file("other") | OPTIONAL}, None),
+        ({"fileKeyRef": file("good", "other") | OPTIONAL}, None),
         ({"fieldRef": {"fieldPath": "metadata.labels"}}, 'a="1"'),
         ({"fieldRef": {"fieldPath": "metadata.labels['a']"}}, "1"),
     ],

@@ -48,6 +48,16 @@ def references(
     return References(claims={"data": pvc}, persistent_volumes={"pv": volume})
 
 
+def test_a_raw_block_volume_that_cannot_be_set_up_has_an_event_of_its_own(tmp_path: Path) -> None:
+    container = {"name": "main", "volumeDevices": [{"name": "v", "devicePath": "/dev/data"}]}
+    volume = {"name": "v", "persistentVolumeClaim": {"claimName": "data"}}
+    user = builders.pod(node="node-1", containers=[container], volumes=[volume])
+    resolved = list(contents(user, references(tmp_path / "none", volumeMode="Block"), "", ""))
+    with pytest.raises(NotMounted, match='EvalHostSymlinks failed for volume "pv"') as error:
+        volumes.prepare(tmp_path / "pod", resolved, fs_group=None, owners=REAL_OWNERS)
+    assert error.value.event == "FailedMapVolume"
+
+
 def test_local_pv_directory_is_created_once_and_keeps_its_data(tmp_path: Path) -> None:
     path = tmp_path / "kept" / "pv"
     for text in ("first", "second"):

@@ -45,7 +45,7 @@ def test_a_run_whose_files_a_power_failure_has_emptied_has_still_run(tmp_path: P
         path.touch()
     observed = PodFiles(tmp_path).observe()
     (lost,) = observed.runs["main"]
-    assert (observed.sandbox, lost.exit_code, lost.reason) == (None, 137, "ContainerStatusUnknown")
+    assert (observed.sandbox, lost.exit_code, lost.reason) == (None, 255, "Unknown")
 
 
 def test_a_sandbox_may_be_removed_at_any_moment_of_an_observation(tmp_path: Path) -> None:
