@@ -4,12 +4,14 @@ import re
 
 import pytest
 
+from tests.support.image_layers import busybox
 from tests.support.paths import ROOT
 
 pytest_plugins = "pytester"
 
 EXAMPLE = re.compile(r"```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```\n", re.DOTALL)
 
+DOCKERFILE = 'FROM scratch\nADD busybox.tar /\nCMD ["/bin/busybox", "sleep", "900"]\n'
 SETTINGS = """
 [pytest]
 asyncio_mode = auto
@@ -19,12 +21,15 @@ filterwarnings = error
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.needs("busybox")
 @pytest.mark.usefixtures("kubectl", "helm")
 @pytest.mark.parametrize("pages", ["docs/testing.md README.md", "docs/operators.md"])
 def test_every_example_passes(pytester: pytest.Pytester, pages: str) -> None:
     examples = EXAMPLE.findall("".join((ROOT / page).read_text() for page in pages.split()))
-    # test_applications.py runs the first. The second needs the reader's own Dockerfile.
-    examples = [each for each in examples if each[0] not in ("test_postgres.py", "test_shop.py")]
+    examples = [each for each in examples if each[0] != "test_postgres.py"]  # test_applications.py
+    (pytester.path / "busybox.tar").write_bytes(busybox())
+    (pytester.path / "Dockerfile").write_text(DOCKERFILE)
+    (pytester.path / ".dockerignore").write_text("*\n!busybox.tar\n")
     (pytester.path / "pytest.ini").write_text(SETTINGS)
     for number, (name, text) in enumerate(examples):
         (pytester.path / (name or f"test_example_{number}.py")).write_text(text)

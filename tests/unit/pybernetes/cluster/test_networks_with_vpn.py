@@ -20,7 +20,7 @@ ALL = [*PRIVATE, "route add 198.18.0.0/15"]
     ("commands", "settings", "expected", "conflicts"),
     [
         (HALVES, {}, "10.244 10.96", []),
-        (HALVES, {"privileged": False}, "127.244 127.96", []),
+        (HALVES, {"privileged": False, "rootless_network": "host"}, "127.244 127.96", []),
         (["route add default table 51820"], {}, "10.244 10.96", []),
         (PRIVATE[:1], {}, "172.29 172.28", []),
         (["route add 10.0.0.0/8 table 52"], {}, "172.29 172.28", []),

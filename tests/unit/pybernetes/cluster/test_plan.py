@@ -72,7 +72,7 @@ def test_the_api_address_appears_in_certificates_and_flags(spec: ClusterSpec) ->
         ({}, "10.244.1.1"),
         ({"api_address": "192.0.2.1"}, "192.0.2.1"),
         ({"nodes": 0}, "127.0.0.1"),
-        ({"privileged": False}, "127.0.0.1"),
+        ({"privileged": False, "rootless_network": "host"}, "127.0.0.1"),
         ({"privileged": False, "rootless_network": "isolated"}, "10.244.1.1"),
     ],
 )

@@ -35,7 +35,7 @@ def test_a_cluster_of_an_earlier_release_keeps_the_hosts_network(tmp_path: Path)
 def test_invalid_rootless_network_settings_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match='--rootless-network: Unsupported value: "own"'):
         validate(replace(ISOLATED, rootless_network="own"))
-    with pytest.raises(ClusterError, match="isolated needs --runtime process"):
+    with pytest.raises(ClusterError, match="--runtime docker without root cannot"):
         validate(replace(ISOLATED, runtime="docker"))
     with pytest.raises(ClusterError, match="isolated needs CIDRs in 127/8"):
         preflight.check(replace(ISOLATED, data_dir=tmp_path))

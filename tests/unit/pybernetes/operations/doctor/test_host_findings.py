@@ -36,5 +36,7 @@ def test_the_real_port_is_named_for_a_port_below_1024(
 
 async def test_a_hint_says_that_it_restarts_the_cluster(tmp_path):
     finding = Finding(ERROR, "CrashLoopBackOff", "", (), log=("could not resolve host",))
-    hinted = await with_hint(ClusterSpec(tmp_path, privileged=False), None, finding)
+    hinted = await with_hint(
+        ClusterSpec(tmp_path, privileged=False, rootless_network="host"), None, finding
+    )
     assert hinted.next.endswith(f"This restarts the cluster and all pods: {USE_FULL}")

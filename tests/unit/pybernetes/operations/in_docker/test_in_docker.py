@@ -36,7 +36,7 @@ def error(tmp_path, monkeypatch, capsys):
         ("up --etcd-cafile ca.crt", "--etcd-cafile is not supported"),
         ("up --docker-login", "--docker-login is not supported"),
         ("up --stores 2", "--stores: Invalid value: 2"),
-        ("up --full", "the docker command is not installed"),
+        ("up` without Docker", "the docker command is not installed"),
         ("restore file --machine-name a", "--machine-name is not supported"),
         ("restore s3://bucket/key", "cannot read from S3"),
         ("env --store", "--store is not supported"),
@@ -142,7 +142,7 @@ def test_local_engines_are_accepted(endpoint):
     [
         ({"ServerErrors": ["dial unix: connect: permission denied"]}, "usermod -aG docker"),
         ({"ServerErrors": ["Cannot connect to the Docker daemon"]}, "start docker"),
-        ({"ServerVersion": "28", "SecurityOptions": ["name=rootless"]}, "up --full"),
+        ({"ServerVersion": "28", "SecurityOptions": ["name=rootless"]}, "up` without Docker"),
     ],
 )
 def test_an_unusable_engine_is_reported_with_a_fix(info, fix):

@@ -115,7 +115,7 @@ def test_kubernetes_flags_become_ours(
 
 
 def test_no_flag_of_the_cluster_overrides_an_argument() -> None:
-    spec = ClusterSpec(Path("/c"), ports=defaultdict(int), kind_nodes=[{"name": "a"}])
+    spec = ClusterSpec(Path("/c"), ports=defaultdict(int), kind_nodes=[{"name": "a"}], strict=False)
     variables = {
         variable_of(environment_prefix(process.program), flag.partition("=")[0]): "1"
         for process in plan.processes(spec)

@@ -9,7 +9,7 @@ from pybernetes.cluster.settings import ISOLATED
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.kind.internal import kubeconfig_tree
 
-ROOTLESS = {"privileged": False, "pod_cidr": "127.244.0.0/16"}
+ROOTLESS = {"privileged": False, "rootless_network": "host", "pod_cidr": "127.244.0.0/16"}
 
 
 @pytest.mark.parametrize(
