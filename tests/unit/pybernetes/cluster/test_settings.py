@@ -11,7 +11,7 @@ from pybernetes.cluster import plan
 from pybernetes.cluster.setting_types import Changes, Service
 from pybernetes.cluster.settings import SETTINGS, flag_of, format_flags
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
-from pybernetes.cluster.spec_changes import reconcile, with_implied
+from pybernetes.cluster.spec_changes import reconcile
 from pybernetes.component.config import flags_of
 
 
@@ -37,7 +37,7 @@ def test_a_flag_of_up_sets_its_setting_and_no_other(name):
 @pytest.mark.sampled
 @pytest.mark.parametrize("name", SETTINGS)
 def test_a_setting_survives_an_up_without_its_flag(name, tmp_path):
-    spec = with_implied(ClusterSpec(tmp_path, **{name: other_value(name)}), [name])
+    spec = ClusterSpec(tmp_path, **{name: other_value(name)})
     save(spec)
     assert reconcile(load(tmp_path), ClusterSpec(tmp_path), frozenset()) == spec
 
@@ -51,7 +51,7 @@ def test_a_change_is_applied_or_refused_but_never_ignored(name, tmp_path):
         with pytest.raises(ClusterError, match=f"^{flag_of(name)}: .* cannot be changed"):
             reconcile(saved, desired, frozenset([name]))
     else:
-        assert reconcile(saved, desired, frozenset([name])) == with_implied(desired, [name])
+        assert reconcile(saved, desired, frozenset([name])) == desired
 
 
 @pytest.mark.parametrize(
