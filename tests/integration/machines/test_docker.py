@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, load_busybox
+from tests.support.machines.docker import start_docker
 from tests.support.machines.lab import Lab, Machine
 from tests.support.waiting import until
 
@@ -40,21 +41,6 @@ os.setuid(65534)
 sys.exit(main(sys.argv[1:]))
 """
 """The script imports its modules first, because the user may be unable to read the checkout."""
-
-
-def start_docker(machine: Machine) -> None:
-    machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
-    (settings := machine.directory / "daemon.json").write_text("{}")
-    machine.run(
-        "systemd-run",
-        "--unit=docker",
-        "--service-type=notify",
-        "--property=Delegate=yes",
-        "dockerd",
-        f"--data-root={machine.directory}/docker",
-        f"--config-file={settings}",
-        "--exec-opt=native.cgroupdriver=cgroupfs",
-    )
 
 
 def runtimes(control_plane: Machine) -> list[str]:

@@ -16,13 +16,12 @@ import pytest
 from pybernetes.linux.temporary import temporary_directory
 from tests.support.local_containerd import NAMESPACE, LocalContainerd
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
+from tests.support.machines.docker import start_docker
 from tests.support.machines.lab import Lab, Machine
 from tests.support.machines.router import INTERFACE
 from tests.support.paths import ROOT
 from tests.support.rootless_user import FIRST_ID, ID_COUNT, NO_USER_NAMESPACES, NOBODY
 from tests.support.waiting import until
-
-from .test_docker import start_docker
 
 pytestmark = [
     pytest.mark.invariant,

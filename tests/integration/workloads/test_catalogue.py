@@ -6,13 +6,13 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.support.catalogue import compare
-from tests.support.catalogue.verdicts import DEFAULT, KUBERNETES, ROOTLESS, STRICT
+from tests.support.catalogue.verdicts import DOCKER, KUBERNETES, ROOT, ROOTLESS
 
 pytestmark = [pytest.mark.needs(*compare.REQUIREMENTS), pytest.mark.timeout(1500)]
 
 
 @pytest.mark.parametrize(
-    "clusters", [[STRICT, ROOTLESS, DEFAULT], [KUBERNETES]], ids=["ours", "reference"]
+    "clusters", [[ROOT, ROOTLESS, DOCKER], [KUBERNETES]], ids=["ours", "reference"]
 )
 def test_every_entry_gets_its_verdict(clusters):
     with TemporaryDirectory(dir="/tmp") as name:  # tmp_path is too long for the kubelet's sockets

@@ -11,16 +11,18 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from pybernetes.contracts import forgiven
-from tests.support.machines.sides import Ours, Reference, Side, running
+from tests.support.machines import docker
+from tests.support.machines.sides import Ours, OursOnDocker, Reference, Side, running
 
 from . import images
 from .application import Application, Failure
 from .bugs import TOPICS
 from .entry import Entry
 from .session import Session
-from .verdicts import DEFAULT, KUBERNETES, ROOTLESS, Outcome, Result, format_table
+from .verdicts import DOCKER, KUBERNETES, ROOTLESS, Outcome, Result, format_table
 
 REQUIREMENTS = ("root", "kubelet", "coredns", "busybox", "setpriv", "newuidmap", "user-namespaces")
+REQUIREMENTS += docker.REQUIREMENTS
 ENTRIES = [entry for entries in TOPICS.values() for entry in entries]
 APPLICATIONS_MAX = 14
 """How many run on one cluster at a time. With more, starting pods starve its control plane."""
@@ -41,9 +43,9 @@ spec:
 def _create_side(cluster: str) -> Side:
     if cluster == KUBERNETES:
         return Reference({"volumeStatsAggPeriod": "5s"})  # or an eviction takes two minutes
-    if cluster == DEFAULT:
-        return Ours()
-    return Ours("--strict", is_rootless=cluster == ROOTLESS)
+    if cluster == DOCKER:
+        return OursOnDocker()
+    return Ours(is_rootless=cluster == ROOTLESS)
 
 
 def _namespace(entry: Entry, *, is_fixed: bool) -> str:

@@ -4,16 +4,15 @@ import re
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
-from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.primitives.dataclass import dataclass
 
 from .entry import Entry
 
 KUBERNETES = "kubernetes"
-STRICT = "strict"
-ROOTLESS = "strict-rootless"
-DEFAULT = "default"
-CLUSTERS = (KUBERNETES, STRICT, ROOTLESS, DEFAULT)
+ROOT = "root"
+ROOTLESS = "rootless"
+DOCKER = "docker"
+CLUSTERS = (KUBERNETES, ROOT, ROOTLESS, DOCKER)
 COLUMN_WIDTH = 17
 
 
@@ -35,28 +34,12 @@ class Verdict(StrEnum):
     FOUND = "found"
     """The buggy application fails with its symptom, and the twin passes without an event."""
     HIDDEN = "hidden"
-    REPORTED = "hidden, reported"
-    """Both pass, but an event says that the cluster has forgiven the bug."""
     LIMITED = "named limit"
     """The verdict differs from Kubernetes', and `up` has named the cause."""
     OTHER_SYMPTOM = "other symptom"
     TWIN_FAILS = "twin fails"
     FALSE_ALARM = "twin has event"
     ERROR = "error"
-
-
-ACCEPTED = {
-    KUBERNETES: {Verdict.FOUND},
-    STRICT: {Verdict.FOUND, Verdict.LIMITED},
-    ROOTLESS: {Verdict.FOUND, Verdict.LIMITED},
-    DEFAULT: {
-        Verdict.FOUND,
-        Verdict.LIMITED,
-        Verdict.HIDDEN,
-        Verdict.REPORTED,
-        Verdict.OTHER_SYMPTOM,
-    },
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,14 +69,13 @@ class Result:
         if self.twin.events:
             return Verdict.FALSE_ALARM
         if not self.buggy.failure:
-            is_reported = any(event.startswith(f"{FORGIVEN}:") for event in self.buggy.events)
-            return Verdict.REPORTED if is_reported else Verdict.HIDDEN
+            return Verdict.HIDDEN
         has_symptom = re.search(self.entry.symptom, self.buggy.failure, re.DOTALL)
         return Verdict.FOUND if has_symptom else Verdict.OTHER_SYMPTOM
 
     @property
     def is_accepted(self) -> bool:
-        return self.verdict in ACCEPTED[self.cluster]
+        return self.verdict in (Verdict.FOUND, Verdict.LIMITED)
 
     def describe(self) -> str:
         lines = [f"{self.entry.name} on {self.cluster}: {self.verdict}"]

@@ -1,6 +1,6 @@
 """The sides of a comparison with Kubernetes: one-node clusters, each on a lab machine.
 
-    ours = Ours("--strict", is_rootless=True)
+    ours = Ours(is_rootless=True)
     reference = Reference()
     with running(directory, ours, reference, images=[archive]):
         ours.machine.kubectl("get", "pods")
@@ -25,6 +25,7 @@ from tests.support.waiting import until
 
 from . import kind_network
 from .api import NAMESPACE, local_request
+from .docker import start_docker
 from .kubernetes_machine import NODE, SERVICE_CIDR, KubernetesMachine, programs
 from .lab import Lab, Machine
 
@@ -128,6 +129,19 @@ class Ours(Side):
         for log in self.machine.data_dir.glob("logs/*.log"):
             (self.machine.directory / log.name).write_bytes(log.read_bytes())
         self.pybernetes("down", "--purge")
+
+
+class OursOnDocker(Ours):
+    """Root's cluster on a machine where Docker runs; see `docker.REQUIREMENTS`."""
+
+    def install(self, lab: Lab, name: str, stack: ExitStack) -> None:
+        self.machine = lab.add_with_systemd(name)
+        start_docker(self.machine)
+
+    def up(self) -> None:
+        self.pybernetes("up", "--nodes=1", f"--kubernetes-version={reference_release()}")
+        node = self.machine.kubectl_json("get", "node", NODE)
+        assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("docker://")
 
 
 class Reference(Side):

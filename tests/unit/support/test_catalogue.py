@@ -5,12 +5,12 @@ import pytest
 from tests.support.catalogue import manifests
 from tests.support.catalogue.compare import ENTRIES
 from tests.support.catalogue.entry import Entry
-from tests.support.catalogue.verdicts import DEFAULT, STRICT, Outcome, Result, Verdict
+from tests.support.catalogue.verdicts import ROOT, Outcome, Result, Verdict
 
 ENTRY = Entry("deaf", "", lambda _: None, symptom="refused", limit="memory limits")
 PASSES = Outcome()
 REFUSED = Outcome(failure="3 requests failed: refused")
-FORGIVEN = Outcome(events=("FailureForgiven: 3 connections would have failed",))
+ALARMED = Outcome(events=("ConnectionsFailed: 3 connections have failed",))
 
 
 def test_a_marked_line_is_in_one_variant():
@@ -26,26 +26,25 @@ def test_entries_have_distinct_names_that_fit_a_namespace():
 
 
 @pytest.mark.parametrize(
-    ("buggy", "twin", "verdict", "accepted_on"),
+    ("buggy", "twin", "verdict"),
     [
-        (REFUSED, PASSES, Verdict.FOUND, [STRICT, DEFAULT]),
-        (PASSES, PASSES, Verdict.HIDDEN, [DEFAULT]),
-        (FORGIVEN, PASSES, Verdict.REPORTED, [DEFAULT]),
-        (Outcome(failure="reset"), PASSES, Verdict.OTHER_SYMPTOM, [DEFAULT]),
-        (REFUSED, REFUSED, Verdict.TWIN_FAILS, []),
-        (REFUSED, FORGIVEN, Verdict.FALSE_ALARM, []),
-        (Outcome(error="stuck"), PASSES, Verdict.ERROR, []),
+        (REFUSED, PASSES, Verdict.FOUND),
+        (PASSES, PASSES, Verdict.HIDDEN),
+        (Outcome(failure="reset"), PASSES, Verdict.OTHER_SYMPTOM),
+        (REFUSED, REFUSED, Verdict.TWIN_FAILS),
+        (REFUSED, ALARMED, Verdict.FALSE_ALARM),
+        (Outcome(error="stuck"), PASSES, Verdict.ERROR),
     ],
 )
-def test_only_a_default_cluster_may_hide_a_bug(buggy, twin, verdict, accepted_on):
-    results = [Result(ENTRY, cluster, buggy, twin) for cluster in (STRICT, DEFAULT)]
-    assert {result.verdict for result in results} == {verdict}
-    assert [result.cluster for result in results if result.is_accepted] == accepted_on
+def test_a_cluster_must_find_the_bug_and_pass_the_twin(buggy, twin, verdict):
+    result = Result(ENTRY, ROOT, buggy, twin)
+    assert result.verdict == verdict
+    assert result.is_accepted == (verdict == Verdict.FOUND)
 
 
 def test_a_limit_excuses_a_verdict_only_if_up_has_named_it():
     def verdict_after(notes):
-        return Result(ENTRY, STRICT, PASSES, PASSES, notes).verdict
+        return Result(ENTRY, ROOT, PASSES, PASSES, notes).verdict
 
     assert verdict_after("Not strict: CPU and memory limits are not enforced") == Verdict.LIMITED
     assert verdict_after("Not strict: NetworkPolicies are not enforced") == Verdict.HIDDEN
