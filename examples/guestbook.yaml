@@ -1,9 +1,8 @@
 # A guestbook: three web pods behind a Service, which find their database by name. The database
 # keeps its entries in a volume of its own, whatever becomes of its pod.
 #
-# The program is in the ConfigMap, so the same manifest runs with Docker (in a Python image) and
-# without (with the machine's own python3). Each pod listens on its own address only, which also
-# works where pods have to share the machine's network.
+# The program is in the ConfigMap, so the manifest needs only a Python image. Each pod listens on
+# its own address, so it also works where pods share the machine's network.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -82,16 +81,7 @@ data:
 
 
     server = Server(ADDRESS, Handler)
-
-
-    def stop(*_):
-        def later():
-            time.sleep(3)  # the Service goes on sending requests until it learns of the deletion
-            server.shutdown()
-        threading.Thread(target=later).start()
-
-
-    signal.signal(signal.SIGTERM, stop)
+    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
     print("listening on", *ADDRESS, flush=True)
     server.serve_forever(poll_interval=0.1)
     server.server_close()
@@ -225,3 +215,6 @@ spec:
         readinessProbe:
           httpGet: {path: /healthz, port: http}
           periodSeconds: 1
+        lifecycle:
+          preStop:  # the Service sends requests until it learns of the pod's deletion
+            sleep: {seconds: 3}

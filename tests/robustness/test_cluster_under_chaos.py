@@ -6,7 +6,7 @@ from pybernetes.operations.chaos.schedule import NODE_KINDS, PROCESS_KINDS
 from tests.support.chaos.check import CHECKERS, violations
 from tests.support.chaos.run import Plan, run
 
-pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root")]
+pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root", "busybox")]
 
 SLOWDOWN = 3
 
@@ -30,6 +30,15 @@ def test_invariants_hold_under_chaos_on_h2(tmp_path):
     assert violations(result.history) == {}
     assert result.outcomes
     assert result.history.writes
+
+
+@pytest.mark.docker
+def test_invariants_hold_under_chaos_on_docker(tmp_path):
+    """Root's `up` chooses Docker where it runs."""
+    result = run(Plan(seed=12, seconds=12, runtime="docker", slowdown=SLOWDOWN), tmp_path, print)
+    assert violations(result.history) == {}
+    assert {each.fault.kind for each in result.outcomes}.intersection(NODE_KINDS)
+    assert result.history.entries
 
 
 def test_each_checker_detects_its_injected_bug(tmp_path):

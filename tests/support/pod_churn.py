@@ -34,7 +34,7 @@ from pybernetes.services.nodeagent.core.node.lease import LEASE_NAMESPACE
 from . import one_node
 from .live_pods import CHANGED_S, NAMESPACE, Pods, is_ready, pods_of
 from .local_cluster import LocalCluster, running
-from .python_image import IMAGE, ensure_python_image
+from .python_image import IMAGE, provide_python_image
 
 NODE = "node-1"
 START_S = 1.5
@@ -99,8 +99,7 @@ async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
     """Churn pods on a running single-node cluster, then delete all pods."""
     outcome = Outcome()
     finished = asyncio.Event()
-    if cluster.runtime == "docker":
-        await asyncio.to_thread(ensure_python_image)
+    await asyncio.to_thread(provide_python_image, cluster.data_dir, cluster.runtime)
     async with pods_of(cluster) as pods, asyncio.TaskGroup() as background:
         await _start_steady_pods(pods)
         await asyncio.to_thread(_wait_until_reached, cluster)
@@ -222,7 +221,9 @@ def main() -> int:
         seed=arguments.seed,
     )
     with tempfile.TemporaryDirectory() as scratch:
-        cluster = LocalCluster(Path(scratch) / "cluster", runtime=arguments.runtime)
+        cluster = LocalCluster(
+            Path(scratch) / "cluster", runtime=arguments.runtime, images="always"
+        )
         with running(cluster):
             started_s = time.monotonic()
             outcome = asyncio.run(run(cluster, churn))

@@ -4,9 +4,13 @@ import io
 import shutil
 import subprocess
 import tarfile
+import tempfile
 from pathlib import Path
 
 from examples.demo_image import ENV, add_python
+from pybernetes.operations.faults import service_faults
+
+from .image_layers import archive
 
 IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
@@ -32,15 +36,26 @@ def ensure_python_image() -> None:
     )
 
 
+def provide_python_image(data_dir: Path, runtime: str) -> None:
+    """Give the image to a cluster's nodes."""
+    if runtime == "docker":
+        ensure_python_image()
+        return
+    with tempfile.NamedTemporaryFile(suffix=".tar") as file:
+        file.write(archive(IMAGE, python_layer(), Env=list(ENV), Cmd=["python3"]))
+        file.flush()
+        service_faults.run("load", f"--data-dir={data_dir}", file.name)
+
+
 def python_layer() -> bytes:
     """Return the files of the image as an archive."""
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w", format=tarfile.GNU_FORMAT) as tar:
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w", format=tarfile.GNU_FORMAT) as tar:
         add_python(tar)
         links = {"python3": "/usr/local/bin/python3"}
         if busybox := shutil.which("busybox"):  # the quick tests need no shell
             tar.add(Path(busybox).resolve(), "bin/busybox")
-            links |= {"sh": "busybox", "tar": "busybox"}
+            links |= {"sh": "busybox", "tar": "busybox", "true": "busybox"}
         for name, target in links.items():
             link = tarfile.TarInfo(f"bin/{name}")
             link.type = tarfile.SYMTYPE
@@ -50,4 +65,4 @@ def python_layer() -> bytes:
         scratch.type = tarfile.DIRTYPE
         scratch.mode = 0o1777
         tar.addfile(scratch)
-    return archive.getvalue()
+    return content.getvalue()

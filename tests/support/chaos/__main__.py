@@ -31,10 +31,10 @@ def main() -> int:
     results = []
     failed = []
     planted = (arguments.plant,) if arguments.plant else ()
-    if arguments.runtime == "docker" and (missing := unmet("docker")):
-        _echo(f"RUNTIME=docker needs more: {remedy(missing)}")
+    if missing := unmet("docker" if arguments.runtime == "docker" else "busybox"):
+        _echo(f"RUNTIME={arguments.runtime} needs more: {remedy(missing)}")
         return 1
-    has_pod_networks = os.geteuid() == 0 or arguments.rootless_network == "isolated"
+    has_pod_networks = os.geteuid() == 0 or arguments.rootless_network != "host"
     for seed in arguments.seeds:
         plan = Plan(
             seed,
@@ -49,7 +49,7 @@ def main() -> int:
         if not plan.disk_stall_s:
             note += f" (the disk is not stalled: {remedy(unmet('loop-device'))})"
         if not has_pod_networks:
-            note += " (no node faults: they need ROOTLESS_NETWORK=isolated)"
+            note += " (no node faults: pods share the host's network)"
         _echo(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
         try:

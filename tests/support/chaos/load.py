@@ -2,7 +2,8 @@
 
 import asyncio
 import socket
-from collections.abc import Coroutine
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from pybernetes.machinery.conditions import is_ready
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.operations.chaos.load import fetch, repeat
+from tests.support.waiting import eventually
 
 from . import workload
 from .check import is_settled
@@ -51,6 +53,7 @@ class Load:
         self._history = history
         self._numbers = count()
         self._revision = 0
+        self._guestbook_lock = asyncio.Lock()
         self.url = f"http://{spec.node_ip(1)}:{NODE_PORT}"
         self.jobs = 0
         """The number of completed Jobs."""
@@ -69,7 +72,7 @@ class Load:
             self._next_job,
             self._next_bad_release,
             self._force_delete,
-            lambda: self._next_rollout(Deployment.resource, "guestbook"),
+            self._next_guestbook_rollout,
             lambda: self._next_rollout(StatefulSet.resource, workload.STATEFULSET),
         )
         write_s = slowdown * WRITE_INTERVAL_S
@@ -80,6 +83,26 @@ class Load:
             repeat(self._connect, history.connects, slowdown * CONNECT_INTERVAL_S),
             *(repeat(change, [], slowdown * WORKLOAD_INTERVAL_S) for change in changes),
         ]
+
+    @asynccontextmanager
+    async def steady_guestbook(self) -> AsyncIterator[None]:
+        """Finish the guestbook's rollout, and begin no other during the context.
+
+        While nothing can be written, a pod that exits stays an endpoint, and refuses requests.
+        """
+        async with self._guestbook_lock:
+            await eventually(self._is_guestbook_steady)
+            yield
+
+    async def _is_guestbook_steady(self) -> bool:
+        deployment = await self._client.get_raw(Deployment.resource, "guestbook", NAMESPACE)
+        pods = await self._client.list(Pod, NAMESPACE, label_selector="app=guestbook")
+        is_terminating = any(pod.metadata.deletion_timestamp for pod in pods.items)
+        return is_settled({**deployment, "kind": "Deployment"}) and not is_terminating
+
+    async def _next_guestbook_rollout(self) -> None:
+        async with self._guestbook_lock:
+            await self._next_rollout(Deployment.resource, "guestbook")
 
     async def _write(self) -> None:
         name = f"write-{next(self._numbers)}"

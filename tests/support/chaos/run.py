@@ -1,6 +1,7 @@
 """One chaos run: a new cluster, load, faults, convergence, `down`, and the checks."""
 
 import asyncio
+import json
 import os
 import random
 import shutil
@@ -40,7 +41,7 @@ from pybernetes.primitives.dataclass import dataclass
 from tests.support.local_cluster import LocalCluster
 from tests.support.loop_disk import loop_disk
 from tests.support.power_loss import lose_power
-from tests.support.python_image import ensure_python_image
+from tests.support.python_image import provide_python_image
 from tests.support.requirements import unmet
 from tests.support.small_disk import small_disk
 from tests.support.traces import interfaces, traces
@@ -58,6 +59,15 @@ POLL_S = 0.5
 DOWN = "down"
 POWER_LOSS = "power loss"
 NODES = ("node-1", "node-2")
+NODE_TIMEOUTS_S = (8, 5)
+"""The grace period and the toleration. With Kubernetes' own, no fault would evict a pod."""
+KUBELET_CONFIGURATION = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "evictionHard": {"nodefs.available": "256Mi"},
+    "imageGCHighThresholdPercent": 100,
+    "evictionPressureTransitionPeriod": "5s",  # or a full disk keeps pods away for five minutes
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,20 +84,21 @@ class Plan:
     transport: str = ""
     """The transport; empty selects the default of `pybernetes up`."""
     rootless_network: str = ""
-    """The flag of `pybernetes up`; node faults need root or `isolated`."""
+    """The flag of `pybernetes up`; empty selects the default."""
     reboots: tuple[str, ...] = (DOWN, POWER_LOSS)
     """How the whole cluster is stopped, each once between two bursts of faults."""
     node_kinds: tuple[str, ...] = NODE_KINDS
     """The node faults that run beside the process faults."""
     slowdown: float = 1.0
     """The factor for the pauses between the load's requests and changes."""
+    variables: tuple[str, ...] = ()
+    """The environment variables of each `pybernetes` command, as NAME=VALUE."""
 
     @property
     def command(self) -> tuple[str, ...]:
         """The command that runs `pybernetes`."""
-        if not self.planted:
-            return service_faults.PYBERNETES
-        return sys.executable, "-m", f"{__package__}.planted", ",".join(self.planted)
+        planted = (sys.executable, "-m", f"{__package__}.planted", ",".join(self.planted))
+        return "env", *self.variables, *(planted if self.planted else service_faults.PYBERNETES)
 
     @property
     def kinds(self) -> list[str]:
@@ -126,11 +137,15 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
     disk = directory / "disk"
     witness = directory / "witness"
     witness.mkdir()
-    if plan.runtime == "docker":
-        ensure_python_image()
     cluster = LocalCluster(
-        disk / "cluster", stores=3, nodes=len(NODES), runtime=plan.runtime, transport=plan.transport
+        disk / "cluster",
+        stores=3,
+        nodes=len(NODES),
+        runtime=plan.runtime,
+        transport=plan.transport,
+        images="always",
     )
+    plan = replace(plan, variables=_prepare_variables(directory))
     data_dir_flag = f"--data-dir={cluster.data_dir}"
     with ExitStack() as stack:
         if plan.disk_stall_s:
@@ -144,12 +159,24 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         spec = cluster.spec
         stack.callback(service_faults.run, "down", data_dir_flag, "--purge")
         stack.callback(shutil.copytree, spec.logs, directory / "logs")
+        provide_python_image(cluster.data_dir, plan.runtime)
         if not asyncio.run(_drive(plan, spec, witness, result, echo)):
             raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
         result.history.leftovers += _down(plan, spec, random.Random(f"last down {plan.seed}"))
         result.history.witnessed = workload.witnessed(witness)
         result.history.leftovers += workload.running_containers(witness)
     return result
+
+
+def _prepare_variables(directory: Path) -> tuple[str, ...]:
+    """Write the nodes' configuration file, and return the `variables` of a plan."""
+    kubelet_file = directory / "kubelet.json"
+    kubelet_file.write_text(json.dumps(KUBELET_CONFIGURATION))
+    values = {
+        **dict(zip(node_timeouts.VARIABLES, NODE_TIMEOUTS_S, strict=True)),
+        "PYBERNETES_NODEAGENT_CONFIG": kubelet_file,
+    }
+    return tuple(f"{name}={value}" for name, value in values.items())
 
 
 async def _drive(
@@ -171,9 +198,10 @@ async def _drive(
             return False
         if duration_s := plan.disk_stall_s:
             echo(f"  stall disk for {duration_s:.1f} s")
-            outcome = await stall.stall_disk(
-                spec, spec.data_dir.parent, duration_s, http=http, url=load.url, history=history
-            )
+            async with load.steady_guestbook():
+                outcome = await stall.stall_disk(
+                    spec, spec.data_dir.parent, duration_s, http=http, url=load.url, history=history
+                )
             result.outcomes.append(outcome)
         *stages, (planned, _) = _stages(plan, spec)
         for number, (before, kind) in enumerate(stages):
@@ -203,7 +231,7 @@ def _stages(plan: Plan, spec: ClusterSpec) -> list[tuple[list[Fault], str]]:
     """Divide the faults into equal periods; each but the last ends with a reboot."""
     planned = schedule(plan.seed, plan.seconds, service_faults.targets(spec), plan.kinds)
     if plan.node_kinds:
-        durations_s = node_durations_s(*node_timeouts.timeouts_s(spec, {}))
+        durations_s = node_durations_s(*NODE_TIMEOUTS_S)
         victims = Victims(nodes=NODES, durations_s=durations_s)
         planned += application_schedule(plan.seed, plan.seconds, plan.node_kinds, victims)
     reboots = random.Random(plan.seed).sample(plan.reboots, len(plan.reboots) * bool(planned))

@@ -31,7 +31,9 @@ def main() -> int:
         parser.error("--minutes, --overload-minutes: must not be negative, or both 0")
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
     if arguments.minutes:
-        if missing := unmet("helm", *(["docker"] if arguments.runtime == "docker" else [])):
+        if missing := unmet(
+            "helm", "busybox", *(["docker"] if arguments.runtime == "docker" else [])
+        ):
             parser.error(f"missing {' and '.join(missing)}: {remedy(missing)}")
         if not _run_mixed(arguments.minutes * 60, arguments.runtime, arguments.transport):
             return 1

@@ -129,11 +129,7 @@ class Maintenance:
 
     def use_credentials(self) -> None:
         """Authenticate with the pod's current token, and record the API server's certificate."""
-        if os.geteuid() == 0:
-            token = read_token(self._api)
-        else:  # a rootless pod's volumes are not mounted at their mountPaths
-            path = f"{CORE}/serviceaccounts/default/token"
-            token = self._api.send("POST", path, {"spec": {}})["status"]["token"]
+        token = read_token(self._api)
         path = "/apis/authentication.k8s.io/v1/tokenreviews"
         status = self._api.send("POST", path, {"spec": {"token": token}})["status"]
         assert status.get("authenticated"), f"the pod's token is refused: {status}"

@@ -2,7 +2,6 @@
 
 import base64
 import hashlib
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -48,11 +47,10 @@ class Programs:
 
     def python(self, program: str, **more: object) -> Json:
         """Return a container that runs a Python program, with its address in POD_IP."""
-        interpreter = "python3" if self.runtime == "docker" else sys.executable
         return {
             "name": "main",
             "image": python_image.IMAGE,
-            "command": [interpreter, "-S", "-c", program],
+            "command": ["python3", "-S", "-c", program],
             "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
             **more,
         }

@@ -41,13 +41,11 @@ class Pods:
         self._programs = programs
         self._steady: list[str] = []
 
-    def prepare(self, *, pull: bool) -> None:
-        """Start the long-running pods; with `pull`, they run on the shell's image."""
+    def prepare(self) -> None:
+        """Start the long-running pods."""
         api = self._api
         programs = self._programs
         until(lambda: api.request("GET", f"{CORE}/serviceaccounts/default")[0], 200)
-        if pull:  # without a command, the process runtime cannot use the host's files
-            self._complete({"name": "main", "image": programs.shell_image}, pods=1)
         readiness = probe(PROBE_PERIOD_S[programs.runtime], exec={"command": ["true"]})
         shell = programs.shell(f"seq 1000; {IDLE}", readinessProbe=readiness)
         server = programs.python(

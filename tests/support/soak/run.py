@@ -25,8 +25,7 @@ from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
 from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
-from tests.support.python_image import ensure_python_image
-from tests.support.requirements import unmet
+from tests.support.python_image import provide_python_image
 
 from . import logs, manifests, requests, streams, usage
 from .api import Api
@@ -103,7 +102,7 @@ def run(
     """
     result = Result()
     cluster = LocalCluster(
-        directory / "cluster", runtime=runtime, images="auto", transport=transport
+        directory / "cluster", runtime=runtime, images="always", transport=transport
     )
     with FailingRegistry() as registry:
         try:
@@ -120,8 +119,6 @@ def run(
 
 
 def _up(cluster: LocalCluster, directory: Path) -> None:
-    if cluster.runtime == "docker":
-        ensure_python_image()
     (kubelet := directory / "kubelet.json").write_bytes(
         orjson.dumps(manifests.KUBELET_CONFIGURATION)
     )
@@ -134,6 +131,7 @@ def _up(cluster: LocalCluster, directory: Path) -> None:
     }
     env = {**os.environ, **{f"PYBERNETES_{name}": str(each) for name, each in settings.items()}}
     local_cluster.run(*cluster.up_command, f"--certificate-lifetime={LIFETIME_S}s", env=env)
+    provide_python_image(cluster.data_dir, cluster.runtime)
 
 
 class _Soak:
@@ -152,9 +150,8 @@ class _Soak:
         self._result = result
         self._echo = echo
         self._pids = usage.pids(self._spec)
-        self._registry = None if unmet("root", "busybox") else registry
-        shell_image = registry.add_shell() if self._registry else "busybox"
-        self._programs = manifests.Programs(cluster.runtime, shell_image)
+        self._registry = registry
+        self._programs = manifests.Programs(cluster.runtime, registry.add_shell())
         self._pods = Pods(api, self._programs)
         self._maintenance = Maintenance(cluster, api, cluster.data_dir.parent)
         self._clients: Activities = {
@@ -165,9 +162,7 @@ class _Soak:
     def run(self, seconds: float) -> None:
         started_s = time.monotonic()
         maintenance = self._maintenance
-        if self._registry is None:
-            self._echo("Pods run without images, and nothing is pulled: needs root and busybox.")
-        self._perform({"start pods": partial(self._pods.prepare, pull=bool(self._registry))})
+        self._perform({"start pods": self._pods.prepare})
         self._perform({"Helm install": partial(maintenance.prepare, self._programs)})
         meter = usage.Meter(self._pids)
         for name, activity in self._clients.items():
@@ -205,7 +200,7 @@ class _Soak:
             {"Job of short pods": pods.run_job},
             {"pods with hooks": pods.run_hooks, **self._clients},
             {"CRD and namespace churn": partial(requests.churn, self._api)},
-            {"failing pulls": partial(pods.pull_images, self._registry)} if self._registry else {},
+            {"failing pulls": partial(pods.pull_images, self._registry)},
         )
         self._perform({"check probes": pods.check_probes, "check Events": pods.delete_events})
         self._result.counts = {
