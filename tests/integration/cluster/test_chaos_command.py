@@ -81,7 +81,7 @@ def test_an_application_holds_while_another_node_fails(cluster):
     flags = ("--seconds=1", "--faults=pause", "--nodes=node-3", "--max-failed=0", url_flag(cluster))
     output = run(PYBERNETES, *chaos(cluster, *flags, "--check=kubectl get pod web-0"))
     assert "pause node-3" in output
-    assert output.endswith("The application held.\nNot tested: pause for 20 s.\n")
+    assert output.endswith("The application held.\nNot tested: pause for 357 s.\n")
 
 
 def test_the_report_names_the_fault_and_its_command_repeats_the_run(cluster):
@@ -127,20 +127,23 @@ def test_a_process_that_somebody_has_paused_stays_paused(cluster):
 
 
 def test_a_run_that_cannot_work_breaks_nothing(cluster):
-    pod = {"spec": {"nodeName": "node-3", "hostNetwork": True, "terminationGracePeriodSeconds": 1}}
+    pod = {"spec": {"nodeName": "node-3", "terminationGracePeriodSeconds": 1}}
     flags = ("--image=none", f"--overrides={json.dumps(pod)}", "--command", "--", "sleep", "900")
     cluster.kubectl("run", "bare", *flags)
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
+    remote = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "remote"}}
+    remote["status"] = {"conditions": [{"type": "Ready", "status": "True"}]}
+    cluster.kubectl("create", "-f-", stdin=json.dumps(remote))
     pids = {name: process["pid"] for name, process in cluster.processes().items()}
     for flags, message in (
-        (("--faults=kill,isolate", "--nodes=node-3"), "cannot isolate node-3"),
+        (("--faults=kill,isolate", "--nodes=remote"), "on that node's machine"),
         (("--faults=kill,kill-pod", "--pods=app=wbe"), '"default" matches app=wbe'),
         (("--faults=kill,kill-pod", "--pods=run=bare"), "the pod bare has no owner"),
         (("--check=echo no leader; false",), "before any fault: exited with 1\nno leader"),
     ):
         assert message in failing(*chaos(cluster, *flags))
     assert {name: process["pid"] for name, process in cluster.processes().items()} == pids
-    cluster.kubectl("delete", "pod", "bare")
+    cluster.kubectl("delete", "pod/bare", "node/remote")
 
 
 def test_one_process_is_killed_or_frozen_on_demand(cluster):

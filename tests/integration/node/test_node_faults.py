@@ -11,6 +11,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from pybernetes.cluster.node_timeouts import GRACE_VARIABLE
 from pybernetes.cluster.plan import grpc_access
 from pybernetes.linux.pids import start_time, thread_states
 from pybernetes.testing.ports import free_port
@@ -61,7 +62,7 @@ def pod(name, node, script, **container):
 class Cluster:
     """Two nodes, with the pod `client` on node-2. The faults hit node-1.
 
-    That node is the harder case, because the host and the API server use its address too.
+    That node is the harder case: without node networks, the host has its address too.
     """
 
     def __init__(self, data_dir, flags, prefix=()):
@@ -147,6 +148,7 @@ def two_nodes(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("faults")
     image = archive(IMAGE, busybox(), Env=["PATH=/bin"])
     with ExitStack() as stack:
+        stack.enter_context(pytest.MonkeyPatch.context()).setenv(GRACE_VARIABLE, "8")
         if kind == "rootless":
             user = stack.enter_context(rootless_user())
             user.up("--nodes=2")
@@ -295,14 +297,20 @@ def test_a_removed_node_takes_its_fault_with_it(two_nodes):
     assert two_nodes.run("node") == "No node has a fault.\n"
 
 
-def test_what_would_be_incomplete_is_refused_and_changes_nothing(two_nodes):
+def test_a_host_network_pod_can_fail_only_in_a_node_network(two_nodes):
     on_host = pod("on-host", "node-1", IDLE)
     on_host["spec"]["hostNetwork"] = True
     two_nodes.start(on_host)
-    for command in (("stop", "node-1"), ("isolate", "node-2", "--from=node-1")):
-        assert "hostNetwork pod default/on-host" in two_nodes.refusal(*command)
+    for command in (("pause", "node-1"), ("isolate", "node-2", "--from=node-1")):
+        if two_nodes.local.spec.runtime == "process":
+            two_nodes.run("node", *command)
+            two_nodes.run("node", "heal")
+        else:
+            assert "hostNetwork pod default/on-host" in two_nodes.refusal(*command)
     two_nodes.kubectl("delete", "pod", "on-host")
 
+
+def test_what_would_be_incomplete_is_refused_and_changes_nothing(two_nodes):
     remote = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "remote"}}
     two_nodes.kubectl("create", "-f-", stdin=json.dumps(remote))
     for command, cause in {
