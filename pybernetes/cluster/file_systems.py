@@ -143,13 +143,14 @@ def _runtime_of(spec: ClusterSpec) -> str:
     import asyncio
 
     from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
-    from pybernetes.services.nodeagent.runtime.detect import detect_runtime
+    from pybernetes.services.nodeagent.runtime.detect import detect_runtime, for_images
 
     if not spec.nodes:  # without nodes no container runs, just as with the fake runtime
         return "fake"
     if spec.runtime != "auto":
         return spec.runtime
-    choice = recorded_runtime(spec.image_store) or asyncio.run(detect_runtime())
+    recorded = recorded_runtime(spec.image_store)
+    choice = recorded or for_images(asyncio.run(detect_runtime()), spec.images)
     return choice.runtime
 
 

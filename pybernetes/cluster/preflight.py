@@ -85,6 +85,8 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
             docker_login.read(Path(spec.docker_login))
         except docker_login.LoginError as error:
             raise ClusterError(f"--docker-login: {error}") from error
+    if "images" in explicit_fields and spec.images != "always":
+        _require_host_programs(spec)
     if spec.runtime == "docker" and "runtime" in explicit_fields and not is_privileged():
         import asyncio
 
@@ -97,6 +99,19 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
         path = Path(spec.cri_socket.removeprefix("unix:"))
         if path.is_absolute() and not path.is_socket():
             raise ClusterError(f"no container runtime at --cri-socket {spec.cri_socket}")
+
+
+def _require_host_programs(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the cluster's runtime always runs a container's image."""
+    from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+
+    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    runtime = choice.runtime if choice else spec.runtime
+    if runtime in ("docker", "cri"):
+        raise ClusterError(
+            f"--images {spec.images}: the {runtime} runtime cannot run the host's programs; drop"
+            " that flag, or use --runtime process"
+        )
 
 
 def check_address(spec: ClusterSpec, flag: str) -> None:

@@ -12,13 +12,12 @@ import pytest
 from pybernetes import transport
 from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
-from tests.support.image_layers import archive
 from tests.support.image_registry import ImageRegistry
 from tests.support.kubectl_session import Session
-from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.local_cluster import LocalCluster, run
 from tests.support.local_containerd import local_containerd
 from tests.support.machines.lab import Lab
-from tests.support.python_image import ENV, IMAGE, ensure_python_image, python_layer
+from tests.support.python_image import ensure_python_image, provide_python_image
 from tests.support.requirements import require, require_runtime, unmet
 from tests.support.runtime_bench import Bench, running
 
@@ -66,11 +65,7 @@ def cluster(
     """
     stores = 3 if request.param == "process" else 1
     with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
-        if request.param == "process":  # Docker has the image already
-            file = up.directory / "python.tar"
-            file.write_bytes(archive(IMAGE, python_layer(), Env=list(ENV), Cmd=["python3"]))
-            run(PYBERNETES, "load", f"--data-dir={up.spec.data_dir}", file)
-            file.unlink()
+        provide_python_image(up.spec.data_dir, request.param)
         yield LocalCluster.of(up.spec)
 
 

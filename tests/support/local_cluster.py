@@ -41,6 +41,7 @@ class LocalCluster:
     transport: str = ""
     """The transport; empty selects the default of `pybernetes up`."""
     images: str = "never"
+    """Docker and CRI runtimes always use images."""
     program: Path = PYBERNETES
 
     @classmethod
@@ -63,7 +64,7 @@ class LocalCluster:
             f"--nodes={self.nodes}",
             f"--runtime={self.runtime}",
             f"--api-port={self.api_port}",
-            f"--images={self.images}",
+            *([] if self.runtime in ("docker", "cri") else [f"--images={self.images}"]),
             *([f"--simulated-nodes={self.simulated_nodes}"] if self.simulated_nodes else []),
             *([f"--transport={self.transport}"] if self.transport else []),
         )

@@ -232,7 +232,7 @@ def runtime_of(spec: ClusterSpec) -> str:
     """
     if spec.runtime != "auto":
         return spec.runtime
-    return asyncio.run(auto_choice(spec.image_store)).runtime
+    return asyncio.run(auto_choice(spec.image_store, spec.images)).runtime
 
 
 def _require_docker() -> None:
