@@ -217,4 +217,4 @@ spec:
           periodSeconds: 1
         lifecycle:
           preStop:  # the Service sends requests until it learns of the pod's deletion
-            sleep: {seconds: 3}
+            sleep: {seconds: 5}
