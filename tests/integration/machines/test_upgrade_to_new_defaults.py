@@ -78,14 +78,8 @@ def test_a_default_cluster_keeps_its_settings_and_hears_of_the_new_ones_once(ins
     run("down")
     assert ADVICE not in run("up")
     assert (installation.settings(), installation.table()) == (OLD_DEFAULTS, "rows\n")
-    until(
-        lambda: (
-            installation.machine.attempt(
-                "kubectl", "exec", "deploy/on-host", "--", "true"
-            ).returncode
-        ),
-        0,
-    )
+    in_host_program = ("kubectl", "exec", "deploy/on-host", "--", "true")
+    until(lambda: installation.machine.attempt(*in_host_program).returncode, 0)
 
     run("down")
     run("up", "--strict")
