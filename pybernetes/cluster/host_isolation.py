@@ -106,7 +106,7 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     A running cluster has only the subordinate IDs that the user had when its holder started.
     """
     host_restriction = subordinate_id_restriction()
-    if spec is None or (holder := rootless.running(spec)) is None:
+    if spec is None or preflight.is_privileged() or (holder := rootless.running(spec)) is None:
         return host_restriction
     pid, network = holder
     if users.last_ids(pid).uid == 0:  # only root is mapped

@@ -59,7 +59,7 @@ def is_restarted(pod) -> bool:
 
 
 def test_a_cluster_runs_pods_across_an_agents_crash_and_leaves_nothing(pyb_factory) -> None:
-    pyb = pyb_factory.in_processes(images="never").namespace()
+    pyb = pyb_factory.in_processes(images="never", rootless_network="host").namespace()
     spec = pyb.cluster.spec
     assert spec is not None
     cluster = LocalCluster.of(spec)

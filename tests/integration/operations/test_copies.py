@@ -192,14 +192,11 @@ def assert_equal_and_independent(copy, original):
     assert int(copy.shell("stat -c %b /data/files/sparse")) < 100
     assert copy.shell("echo changed >/data/files/hard; cat /data/files/file") == "changed\n"
     assert original.shell("cat /data/files/file") == "text\n"
-    addresses = {
-        each.local.kubectl("get", "service", "data", "-o=jsonpath={.spec.clusterIP}"): each
-        for each in (original, copy)
-    }
-    assert [each.local.spec.service_cidr[:6] for each in addresses.values()] == [
-        address[:6] for address in addresses
-    ]
-    assert len(addresses) == 2
+    for cluster in (original, copy):
+        address = cluster.local.kubectl("get", "service", "data", "-o=jsonpath={.spec.clusterIP}")
+        assert address[:6] == cluster.local.spec.service_cidr[:6]
+    # A rootless cluster's private range exists only in its own network, so it may repeat.
+    assert copy.local.spec.host_service_cidr != original.local.spec.host_service_cidr
 
 
 @pytest.mark.parametrize("runtime", [pytest.param("docker", marks=pytest.mark.docker), "cri"])
