@@ -24,6 +24,8 @@ from typing import Final
 CLASS: Final = "pybernetes"
 """The name of the built-in IngressClass and GatewayClass."""
 CONTROLLER: Final = "pybernetes.io/ingress"
+NGINX_CLASS: Final = "nginx"
+"""The IngressClass whose Ingresses get the default limits of ingress-nginx."""
 NGINX: Final = "nginx.ingress.kubernetes.io/"
 SUPPORTED: Final = frozenset(
     NGINX + name

@@ -101,11 +101,6 @@ class RootlessNetwork:
             nodes=IPv4Network(settings["nodes"]) if settings.get("nodes") else None,
         )
 
-    @property
-    def outside_dns_address(self) -> str:
-        """Where the proxy takes the queries for other DNS servers; no Service gets it."""
-        return str(self.services.network_address)
-
     def has(self, host: str) -> bool:
         """Return whether `host` is in the pod network: a pod's or Service's IP, or one of `nodes`.
 

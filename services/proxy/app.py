@@ -26,6 +26,7 @@ from pybernetes.component.rpc.status_server import StatusServer
 from pybernetes.component.run import Service
 from pybernetes.component.tls import tls_files
 from pybernetes.contracts import waits
+from pybernetes.contracts.dns_names import outside_dns_address
 from pybernetes.linux import high_ports
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
@@ -113,11 +114,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     proxy = _create_shared_parts(config, client, tasks, network)
     if predecessor is not None:
         proxy.engine.share_listeners(True)
-    routing = _create_routing(proxy, rootless, syncs, resources)
+    routing = _create_routing(proxy, syncs, resources)
     follower = routing.follower
     listeners = routing.listeners
     http_routes = routing.http_routes
-    dns = _create_dns_servers(proxy, routing.zone, rootless)
+    dns = _create_dns_servers(proxy, routing.zone)
     if both_networks is not None:
         both_networks.relay_egress(proxy.engine, listeners, config)
     policies = _create_policies(proxy, listeners)
@@ -177,9 +178,7 @@ def _create_shared_parts(
     )
 
 
-def _create_routing(
-    proxy: Proxy, rootless: RootlessNetwork | None, syncs: Syncs, resources: AsyncExitStack
-) -> _Routing:
+def _create_routing(proxy: Proxy, syncs: Syncs, resources: AsyncExitStack) -> _Routing:
     config = proxy.config
     progress = proxy.client.progress
     warnings = ServiceWarnings(proxy.events, proxy.informers.of(KubeService))
@@ -196,7 +195,7 @@ def _create_routing(
     durations = waits.of(strict=config.strict)
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1", durations.dns_ttl_s)
     compiler = Compiler(reserved_fronts(config), networks)
-    faults = _create_faults(proxy, listeners, compiler, http_routes, rootless)
+    faults = _create_faults(proxy, listeners, compiler, http_routes)
     follower = Follower(
         proxy.informers,
         compiler,
@@ -223,10 +222,8 @@ def _create_routing(
     )
 
 
-def _create_dns_servers(
-    proxy: Proxy, zone: Zone, rootless: RootlessNetwork | None
-) -> list[DnsServer]:
-    """Create cluster DNS and, for rootless pods, the stand-in for all other servers."""
+def _create_dns_servers(proxy: Proxy, zone: Zone) -> list[DnsServer]:
+    """Create cluster DNS and the stand-in for the host's resolvers."""
     config = proxy.config
     if not config.dns_address:
         return []
@@ -240,10 +237,7 @@ def _create_dns_servers(
         tasks=proxy.tasks,
         files=proxy.files,
     )
-    servers = [cluster_dns]
-    if rootless is not None:
-        servers.append(outside_dns(config, rootless.outside_dns_address, network, proxy.tasks))
-    return servers
+    return [cluster_dns, outside_dns(config, network, proxy.tasks)]
 
 
 def _create_policies(proxy: Proxy, listeners: Listeners) -> Policies:
@@ -263,12 +257,11 @@ def _create_faults(
     listeners: Listeners,
     compiler: Compiler,
     http_routes: Trigger,
-    rootless: RootlessNetwork | None,
 ) -> Faults:
     config = proxy.config
     outside_dns_fronts = []
-    if rootless is not None:
-        address = rootless.outside_dns_address
+    if config.dns_address:
+        address = outside_dns_address(compiler.networks.services)
         outside_dns_fronts = [Front(address, config.dns_port, protocol) for protocol in PROTOCOLS]
     parts = Parts(
         config=config,

@@ -61,8 +61,13 @@ class Lifecycle:
 
     def serve_dns(self) -> None:
         """Start serving DNS from the current zone."""
+        self._proxy.tasks.create_task(self._start_dns_servers(), name="dns-start")
+
+    async def _start_dns_servers(self) -> None:
+        """Start one after the other: if the host refuses their port, only the first retries."""
         for server in self._dns:
             self._proxy.tasks.create_task(server.run(), name="dns")
+            await server.bound.wait()
 
     async def run(
         self, predecessor: handover.Predecessor | None, firewall_opened: asyncio.Event

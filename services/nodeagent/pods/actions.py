@@ -7,11 +7,13 @@ told about a container comes from `container_config.py`.
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
+from pybernetes.contracts.dns_names import outside_dns_address
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -363,6 +365,7 @@ class PodActions:
             node_resolver,
             config.dns_address,
             config.cluster_domain,
+            outside_dns_address=outside_dns_address(IPv4Network(config.service_cidr)),
             has_node_network=self.runtime.has_node_network,
         )
         for warning in result.warnings:

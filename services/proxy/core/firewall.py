@@ -1,7 +1,7 @@
 """The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN.
 
-`isolation`, `nat` and `tunnel` each return the netlink messages that replace one table. Throughout
-this module, `pods` is the cluster's pod network.
+`isolation`, `nat`, `unserved_ports` and `tunnel` each return the netlink messages that replace one
+table. Throughout this module, `pods` is the cluster's pod network.
 """
 
 from collections.abc import Iterable
@@ -47,6 +47,11 @@ def isolation_table(bridge: str) -> str:
 def nat_table(pods: IPv4Network) -> str:
     """Return the name of the table that `nat` writes."""
     return f"pybernetes-nat-{pods.network_address}"
+
+
+def unserved_ports_table(pods: IPv4Network) -> str:
+    """Return the name of the table that `unserved_ports` writes."""
+    return f"pybernetes-ports-{pods.network_address}"
 
 
 def fault_table(pods: IPv4Network) -> str:
@@ -135,6 +140,27 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
         *nft.empty_table(table),
         *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, to_host),
         *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, to_pods),
+    ]
+
+
+def unserved_ports(pods: IPv4Network, services: Iterable[IPv4Network]) -> list[nft.Message]:
+    """Return the table that refuses clients at the ports of `services` that no Service has.
+
+    Service addresses are local, so a host server that listens on all addresses would get those
+    clients. Each socket of the proxy is bound to one address, and so does not match.
+    """
+    table = unserved_ports_table(pods)
+    # A UDP client on the host also has a wildcard socket, and gets its replies at a ClusterIP.
+    is_from_client = nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_ORIGINAL)
+    is_for_host_server = is_from_client + nft.socket_is(nft.SOCKET_WILDCARD, value=True)
+    rules = []
+    for network in services:
+        is_stray = nft.destination() + nft.within(network) + is_for_host_server
+        rules.append(nft.protocol(TCP_PROTOCOL) + is_stray + nft.reject(nft.WITH_TCP_RESET))
+        rules.append(nft.protocol(UDP_PROTOCOL) + is_stray + nft.reject(nft.WITH_ICMP))
+    return [
+        *nft.empty_table(table),
+        *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, rules),
     ]
 
 

@@ -96,12 +96,20 @@ CT_ESTABLISHED = 2
 CT_RELATED = 4
 CT_UNTRACKED = 64
 
-CT_REPLY = b"\1"  # a value of CT_DIRECTION
+# Values of CT_DIRECTION.
+CT_ORIGINAL = b"\0"
+CT_REPLY = b"\1"
+
 STATUS_DNAT = 0x20  # a bit of CT_STATUS
 
 # Keys of `socket_is`.
 SOCKET_TRANSPARENT = 0
 SOCKET_WILDCARD = 2
+
+# Kinds of `reject`, and an ICMP code.
+WITH_ICMP = 0
+WITH_TCP_RESET = 1
+PORT_UNREACHABLE = b"\3"
 
 # Kinds of NAT, and a flag.
 SNAT = 0
@@ -371,6 +379,11 @@ def verdict(code: int, chain: str = "") -> bytes:
         nfta.IMMEDIATE_DATA: {nfta.DATA_VERDICT: fields},
     }
     return expression("immediate", operands)
+
+
+def reject(kind: int) -> bytes:
+    """Drop the packet, and answer as a closed port does: WITH_TCP_RESET or WITH_ICMP."""
+    return expression("reject", {nfta.REJECT_TYPE: kind, nfta.REJECT_ICMP_CODE: PORT_UNREACHABLE})
 
 
 def notrack() -> bytes:

@@ -16,11 +16,11 @@ from typing import cast
 from pybernetes.api.core_v1 import ConfigMap, Namespace
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS
+from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS, outside_dns_address
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import USE_FULL
 
-from ..config import Config
+from ..config import Config, cluster_networks
 from ..core.answers import decide
 from ..core.zone import Zone
 from ..relay.sockets import Network, Place, needs_root
@@ -101,13 +101,13 @@ async def _follow_namespaces(namespaces: Informer[Namespace], zone: Zone) -> Non
     namespaces.add_handler(lambda _old, _new: zone.update_namespaces(has_namespace))
 
 
-def outside_dns(
-    config: Config, address: str, network: Network, tasks: asyncio.TaskGroup
-) -> DnsServer:
+def outside_dns(config: Config, network: Network, tasks: asyncio.TaskGroup) -> DnsServer:
     """Build a server that forwards even the cluster's names to the host's resolvers.
 
-    Rootless pods cannot send UDP to other machines, so it stands in for their DNS servers.
+    It stands in for the DNS servers that pods cannot reach: those on the host's loopback, and for
+    rootless pods, which cannot send UDP to other machines, all others too.
     """
+    address = outside_dns_address(cluster_networks(config).services)
     host_resolvers = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
     forwarder = Forwarder(host_resolvers, tasks, random.SystemRandom(), network)
     empty_zone = Zone("invalid", address)

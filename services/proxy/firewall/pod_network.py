@@ -1,7 +1,8 @@
 """Maintains the host's firewall rules for the pod network, and restores them if they are deleted.
 
-There are two nftables tables of our own, which `core.firewall` builds: one isolates the cluster
-from other machines, and one does NAT. In addition, `host_firewall` adds the openings.
+There are three nftables tables of our own, which `core.firewall` builds: one isolates the cluster
+from other machines, one does NAT, and one refuses the ports that no Service has. In addition,
+`host_firewall` adds the openings.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -67,6 +68,11 @@ class Firewall:
                 tasks.create_task(
                     _maintain_table(self._nftables, table, self._nat_messages, consequence)
                 )
+                consequence = "a port that a Service lacks can lead to a server of the host"
+                table = own_tables.unserved_ports_table(self._pods)
+                tasks.create_task(
+                    _maintain_table(self._nftables, table, self._unserved_messages, consequence)
+                )
                 tasks.create_task(self._watch_host())
                 tasks.create_task(self._maintain_openings())
                 tasks.create_task(_maintain_sysctls())
@@ -81,6 +87,10 @@ class Firewall:
             self._openings_stale.set()
             if protected_networks(self._config):
                 self._nftables.commit(self._isolation_messages())
+            try:
+                self._nftables.commit(self._unserved_messages())
+            except OSError as error:  # the networks are routed even without this table
+                log.warning("cannot refuse the ports that no Service has", error=str(error))
 
     def remove(self) -> None:
         """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
@@ -88,12 +98,22 @@ class Firewall:
             self._nftables.remove(own_tables.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
             self._nftables.remove(own_tables.nat_table(self._pods))
+            self._nftables.remove(own_tables.unserved_ports_table(self._pods))
             self._report([])  # deletes the saved report
             self._host_firewall.remove()
+
+    def _service_networks(self) -> list[IPv4Network]:
+        """Return all networks whose addresses are local because Services may have them."""
+        networks = cluster_networks(self._config)
+        own_networks = {networks.services, networks.load_balancers or networks.services}
+        return sorted({*own_networks, *self._extra_service_networks})
 
     def _isolation_messages(self) -> list[nft.Message]:
         networks = (*protected_networks(self._config), *sorted(self._extra_service_networks))
         return own_tables.isolation(self._config.local_bridge, networks)
+
+    def _unserved_messages(self) -> list[nft.Message]:
+        return own_tables.unserved_ports(self._pods, self._service_networks())
 
     def _nat_messages(self) -> list[nft.Message]:
         networks = cluster_networks(self._config)
@@ -118,15 +138,12 @@ class Firewall:
 
     async def _maintain_openings(self) -> None:
         """Add our rules to the host's firewall, and again after each change, until cancelled."""
-        networks = cluster_networks(self._config)
-        own_networks = {networks.services, networks.load_balancers or networks.services}
         last_error = ""
         reported = None
         while True:
             self._openings_stale.clear()
-            service_networks = {*own_networks, *self._extra_service_networks}
             desired = openings.required_openings(
-                networks.pods, sorted(service_networks), self._config.local_bridge
+                self._pods, self._service_networks(), self._config.local_bridge
             )
             try:
                 restrictions = await asyncio.to_thread(self._host_firewall.apply, desired)

@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.formats.http1 import HttpError
 from pybernetes.logs import get_logger
 
-from ..core.gateway import filters
+from ..core.gateway import filters, warnings
 from ..core.gateway.messages import Origin, Request, error_response
 from ..core.gateway.model import Rule
 from ..core.gateway.routing import Router
@@ -74,6 +74,7 @@ def dispatch(
             respond_directly(client, response)
             return
         if 0 < rule.body_bytes_max < (request.length or len(body)):
+            gateway.warn(warnings.body_too_large(rule))
             raise HttpError(413, "the request body is too large")
         backend_target = filters.pick_target(rule.targets, gateway.rng)
         if backend_target is None or backend_target.service is None:

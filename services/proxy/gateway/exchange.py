@@ -18,6 +18,7 @@ from typing import Final
 
 from pybernetes.formats.http1 import CONTINUE, Fields, HttpError
 
+from ..core.gateway import warnings
 from ..core.gateway.filters import changed_headers
 from ..core.gateway.messages import Request, Response, error_response
 from ..core.gateway.model import Rule, Target
@@ -234,6 +235,7 @@ class Exchange:
         self._last_progress_s = monotonic()
         self._body_bytes += len(data)
         if 0 < self._rule.body_bytes_max < self._body_bytes:
+            self._gateway.warn(warnings.body_too_large(self._rule))
             self.fail(HttpError(413, "the request body is too large"))
             return
         for mirror in self.mirrors:
@@ -336,6 +338,7 @@ class Exchange:
             partial(gateway.endpoints.load.closed, backend),
             idle_s=self._rule.read_timeout_s,
             stall_s=gateway.limits.stall_s,
+            on_idle=partial(gateway.warn, warnings.read_timeout(self._rule)),
         )
         client_transport, client_rest = self._client.switch(response)
         tunnel.client.adopt(client_transport, client_rest)
@@ -356,6 +359,7 @@ class Exchange:
 
     def check(self, now_s: float) -> None:
         """Fail if either side has been idle for too long. The server calls this periodically."""
+        warning_of = None
         if self._is_response_paused:
             limit_s = self._gateway.limits.stall_s
             status = 408
@@ -366,6 +370,7 @@ class Exchange:
             limit_s = self._rule.send_timeout_s
             status = 504
             reason = "the backend is not reading"
+            warning_of = warnings.send_timeout
         elif (
             self._request_trailers is None
             and not self._response_status
@@ -379,7 +384,10 @@ class Exchange:
             limit_s = self._rule.read_timeout_s
             status = 504
             reason = "the backend timed out"
+            warning_of = warnings.read_timeout
         if limit_s and now_s - self._last_progress_s > limit_s:
+            if warning_of is not None:
+                self._gateway.warn(warning_of(self._rule))
             self.fail(HttpError(status, reason))
 
     def fail(self, error: HttpError) -> None:

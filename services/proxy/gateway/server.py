@@ -27,6 +27,7 @@ from ..core.gateway.client_hello import MalformedHello
 from ..core.gateway.messages import Origin
 from ..core.gateway.model import Port
 from ..core.gateway.routing import Router
+from ..core.gateway.warnings import RequestWarning
 from ..core.load import Load
 from ..core.table import Front
 from ..relay.sockets import Network
@@ -96,12 +97,9 @@ class GatewayServer:
         self._accepts_changes = True
         tasks.create_task(self._run(), name="gateway")
 
-    def on_forbidden(self, report: Callable[[str, str], None]) -> None:
-        """Register a callback for when a route's ExternalName backend is refused.
-
-        The callback gets the object that has defined the routing rule, and a message.
-        """
-        self._gateway.on_forbidden = report
+    def on_warning(self, report: Callable[[RequestWarning], None]) -> None:
+        """Register a callback for the warnings about the requests of Ingresses."""
+        self._gateway.warn = report
 
     def apply(self, owner: str, ports: Sequence[Port]) -> None:
         """Replace an owner's ports. Open connections use the new rules from their next request."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 from ..core.gateway.endpoints import ForbiddenAddress
 from ..core.gateway.model import ExternalRef
 from ..core.gateway.routing import Router
+from ..core.gateway.warnings import RequestWarning
 from ..relay.sockets import Place
 from .endpoints import Endpoints
 from .limits import GatewayLimits
@@ -40,15 +41,15 @@ class Gateway:
         """How many of the exchanges are extra requests, for request mirroring or external auth."""
         self.sites: dict[tuple[str, int], Site] = {}
         """The sites by the addresses that they are bound to."""
-        self.on_forbidden: Callable[[str, str], None] = lambda _owner, _message: None
-        """Called with the Ingress and a message if its external host has a forbidden address."""
+        self.warn: Callable[[RequestWarning], None] = lambda warning: None
+        """Called if a request exceeds a limit of its Ingress, or has a forbidden backend."""
 
     async def resolve(self, name: ExternalRef, owner: str) -> None:
         """Resolve an external host for the Ingress `owner`. Raises HttpError."""
         try:
             await self.endpoints.resolve(name)
         except ForbiddenAddress as error:
-            self.on_forbidden(owner, error.reason)
+            self.warn(RequestWarning(owner, "ForbiddenAddress", error.reason))
             raise
 
     @cached_property

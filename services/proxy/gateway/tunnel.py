@@ -24,11 +24,12 @@ class Tunnel:
         *,
         idle_s: float,
         stall_s: float,
+        on_idle: Callable[[], None] = lambda: None,
     ) -> None:
         """Add the tunnel to the server's `connections`, where it stays until it is closed.
 
         It is aborted after `idle_s` seconds without data (0 for no limit), or after `stall_s`
-        seconds if it is closing and cannot flush its buffers.
+        seconds if it is closing and cannot flush its buffers. The first case calls `on_idle`.
         """
         self.client = End(self)
         self.backend = End(self)
@@ -38,6 +39,7 @@ class Tunnel:
         """The monotonic time of the last activity."""
         self._connections = connections
         self._on_closed = on_closed
+        self._on_idle = on_idle
         self._idle_s = idle_s
         self._stall_s = stall_s
         self.is_closing = False
@@ -57,6 +59,8 @@ class Tunnel:
         """Abort the tunnel if it has timed out. The server calls this periodically."""
         limit_s = self._stall_s if self.is_closing else self._idle_s
         if limit_s and now_s - self.active_s > limit_s:
+            if not self.is_closing:
+                self._on_idle()
             self.abort()
 
     def drain(self) -> None:

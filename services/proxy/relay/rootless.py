@@ -12,6 +12,7 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
+from pybernetes.contracts.dns_names import outside_dns_address
 from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.rootless_network import (
@@ -103,7 +104,7 @@ class BothNetworks(Network):
 
     def relay_egress(self, engine: Engine, listeners: Listeners, config: Config) -> None:
         """Relay the connections that leave the pod network; log an error if the kernel cannot."""
-        dns_address = self._rootless.outside_dns_address
+        dns_address = outside_dns_address(self._rootless.services)
         dns = Backend(dns_address, config.dns_port) if config.dns_address else None
         try:
             place = Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket)

@@ -16,6 +16,7 @@ from pybernetes.contracts.ingress_annotations import CONTROLLER
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 
 from ..core.gateway.model import Certificate, Port
+from ..core.gateway.warnings import RequestWarning
 from ..core.routes import addresses, ingress
 from ..core.routes.addresses import Published
 from ..core.routes.ingress_compiled import Compiled
@@ -32,8 +33,8 @@ PORTS_KEY: Key = (PORTS_KIND, "", "")
 """The key, of no real object, that is marked stale when the Ingress ports must be republished."""
 SERVING = "Serving"
 """The reason of the Event that gives an Ingress's URLs."""
-FORBIDDEN_EVENT_INTERVAL_S = 300.0
-"""The shortest interval between two ForbiddenAddress Events of one Ingress."""
+WARNING_INTERVAL_S = 300.0
+"""The shortest interval between two Events about an Ingress's requests, for one reason."""
 
 
 class Ingresses:
@@ -51,9 +52,8 @@ class Ingresses:
         self._conflicts: dict[tuple[str, str], list[Problem]] = {}  # by namespace and name
         self._reported: dict[Key, tuple[str, set[Problem]]] = {}
         """Each Ingress's UID and what its Events have said, so that no Event is repeated."""
-        self._forbidden_warned_s: dict[
-            Key, float
-        ] = {}  # the time of the last ForbiddenAddress Event
+        self._warned_s: dict[Key, dict[str, float]] = {}
+        """When each Ingress last got an Event about its requests, by reason."""
         self._default_certificate: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
         self._published = Published()
@@ -67,7 +67,7 @@ class Ingresses:
         # This has the built-in class created if it is missing.
         self._class_changed(("IngressClass", "", BUILTIN_CLASS))
         lookups.mark(PORTS_KEY)
-        publisher.server.on_forbidden(self._warn_forbidden)
+        publisher.server.on_warning(self._warn)
 
     @property
     def is_synced(self) -> bool:
@@ -113,7 +113,7 @@ class Ingresses:
 
     def _recompile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
-        self._forbidden_warned_s.pop(key, None)
+        self._warned_s.pop(key, None)
         old = self._compiled.pop(key, None)
         obj = self._get_ingress(key)
         with self._lookups.reading(key):
@@ -180,18 +180,17 @@ class Ingresses:
                 )
         self._reported[key] = (obj.metadata.uid, set(notes))
 
-    def _warn_forbidden(self, owner: str, message: str) -> None:
-        """Record an Event about a request whose backend resolved to a forbidden address."""
-        namespace, name = ingress.parse_rule_owner(owner)
-        key = ("Ingress", namespace, name)
-        obj = self._ingresses.get(namespace, name)
-        if (
-            obj is not None
-            and monotonic() >= self._forbidden_warned_s.get(key, -inf) + FORBIDDEN_EVENT_INTERVAL_S
-        ):
-            self._forbidden_warned_s[key] = monotonic()
-            reason = "ForbiddenAddress"
-            self._proxy.events.event(obj, "Warning", reason, message, component=CONTROLLER_NAME)
+    def _warn(self, warning: RequestWarning) -> None:
+        """Record an Event about a request, unless its Ingress has had a like one lately."""
+        namespace, name = ingress.parse_rule_owner(warning.owner)
+        if (obj := self._ingresses.get(namespace, name)) is None:
+            return
+        warned_s = self._warned_s.setdefault(("Ingress", namespace, name), {})
+        if monotonic() >= warned_s.get(warning.reason, -inf) + WARNING_INTERVAL_S:
+            warned_s[warning.reason] = monotonic()
+            self._proxy.events.event(
+                obj, "Warning", warning.reason, warning.message, component=CONTROLLER_NAME
+            )
 
     async def _write_status(self, key: Key) -> None:
         """Write our address to an Ingress's status, or remove it if we no longer serve that."""

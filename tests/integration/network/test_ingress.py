@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -194,6 +194,29 @@ def test_basic_auth_follows_its_secret(shop: Pyb) -> None:
         until(lambda expected=expected: status() == expected)
     shop.delete("secrets", "users")
     until(lambda: status() == 503)
+
+
+def test_a_body_over_the_limit_of_the_class_nginx_gets_413_and_an_event(shop: Pyb) -> None:
+    upload = ingress("upload", "upload")
+    upload["spec"]["ingressClassName"] = "nginx"
+    nginx_class = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "IngressClass",
+        "metadata": {"name": "nginx"},
+        "spec": {"controller": "pybernetes.io/ingress"},
+    }
+    shop.apply(nginx_class, upload)
+    try:
+        port = localhost_ports(controller_service(shop))[80]
+        until(lambda: get(port, "upload")[0], 200)
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
+        with closing(connection):
+            headers = {"Host": "upload", "Content-Length": str((1 << 20) + 1)}
+            connection.request("POST", "/", headers=headers)
+            assert connection.getresponse().status == 413
+        until(lambda: "proxy-body-size" in events(shop, "upload").get("BodyTooLarge", ""))
+    finally:
+        shop.delete("ingressclass", "nginx")
 
 
 def test_a_name_that_resolves_to_a_forbidden_address_is_reported(shop: Pyb) -> None:

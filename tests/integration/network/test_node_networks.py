@@ -4,6 +4,7 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import pytest
@@ -117,6 +118,15 @@ def test_host_network_pods_reach_pods_services_and_both_apis(lab: Lab):
         ]
         assert lab.ask(client, *apis) == ["connected"] * len(apis)
     assert lab.servers("host-2", f"tcp:host:{PORT}") == ["node-2"]
+
+
+def test_a_port_that_a_service_lacks_does_not_lead_to_a_host_server(lab: Lab):
+    unused_ip = str(IPv4Network(lab.spec.service_cidr)[9])
+    with socket.create_server(("", 0)) as host_server:
+        _, port = host_server.getsockname()
+        for client in ("host-1", "web-1"):
+            answers = lab.ask(client, f"syn:web:{port}", f"syn:{unused_ip}:{port}")
+            assert answers == ["ConnectionRefusedError"] * 2
 
 
 def test_node_ports_and_host_ports_answer_at_their_node(lab: Lab):

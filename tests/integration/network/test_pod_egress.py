@@ -130,7 +130,7 @@ def test_egress_is_masqueraded_and_backends_see_the_client_ip(machines, tmp_path
         )
 
         host.run("nft", "flush", "ruleset")
-        while host.run("nft", "list", "tables").count("pybernetes") < 2:
+        while host.run("nft", "list", "tables").count("pybernetes") < 3:
             pass
         processes = json.loads(host.run(pybernetes, "status", data, "--json"))["processes"]
         proxy = next(each["pid"] for each in processes if each["name"] == "proxy")

@@ -82,11 +82,11 @@ class Proxy:
         saved = self._data_dir / "table.json"
         return saved.exists() and b"127.0.0.1" in saved.read_bytes()
 
-    def resolve(self, name: str) -> list[str]:
+    def resolve(self, name: str, server: str = DNS_IP) -> list[str]:
         """Resolve a name over TCP, which fails at once if no server is listening."""
         question = dnslib.DNSRecord.question(name)
         response = dnslib.DNSRecord.parse(
-            question.send(DNS_IP, self.dns_port, tcp=True, timeout=WAIT_S)
+            question.send(server, self.dns_port, tcp=True, timeout=WAIT_S)
         )
         return [str(record.rdata) for record in response.rr]
 

@@ -1,6 +1,7 @@
-"""A proxy process: its events about failed connections, its sync period and its pod names."""
+"""A proxy process: its events about failed connections, its sync period and its DNS servers."""
 
 import asyncio
+import os
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -115,6 +116,13 @@ async def test_the_proxy_resolves_a_pod_name_only_in_an_existing_namespace(tmp_p
         await eventually(resolves_to)
         shop.fake.put(Namespace, {"metadata": {"name": "new"}})
         await eventually(partial(resolves_to, "10.244.0.5"))
+
+
+async def test_the_stand_in_for_the_hosts_resolvers_knows_no_services(tmp_path) -> None:
+    async with running_shop(tmp_path, f"--resolv-conf={os.devnull}") as shop:
+        name = "web.shop.svc.cluster.local"
+        assert await asyncio.to_thread(shop.proxy.resolve, name) == [CLUSTER_IP]
+        assert await asyncio.to_thread(shop.proxy.resolve, name, "127.96.0.0") == []
 
 
 async def test_the_proxy_serves_its_saved_table_at_once_after_a_kill(tmp_path) -> None:

@@ -30,10 +30,12 @@ def resolver_of(
     dns_address: str,
     cluster_domain: str,
     *,
+    outside_dns_address: str,
     has_node_network: bool = False,
 ) -> ResolverResult:
     """Return a pod's resolver settings; `node` holds those of the host.
 
+    The server at `outside_dns_address` forwards to the host's servers, and knows no Services.
     With `has_node_network`, not even a hostNetwork pod has the host's loopback.
 
     Kubernetes: `GetPodDNS`.
@@ -46,7 +48,7 @@ def resolver_of(
     elif policy == "Default" and pod.spec.host_network and not has_node_network:
         base = node
     elif policy == "Default":
-        base = node._replace(servers=_reachable_servers(node.servers, dns_address))
+        base = node._replace(servers=_reachable_servers(node.servers, outside_dns_address))
     else:
         domains = (f"{pod.metadata.namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}")
         searches = _unique((*domains, cluster_domain, *node.searches))
@@ -65,17 +67,17 @@ def resolver_of(
     return _fit_to_limits(base)
 
 
-def _reachable_servers(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
-    """Replace servers on the host's loopback with cluster DNS, which forwards to them.
+def _reachable_servers(servers: tuple[str, ...], stand_in: str) -> tuple[str, ...]:
+    """Replace servers on the host's loopback with the proxy's `stand_in`, which forwards to them.
 
     The kubelet differs: it passes such servers on, although a pod cannot reach the host's loopback.
     """
-    if not dns_address or not any(map(_is_loopback, servers)):
+    if not any(map(_is_loopback, servers)):
         return servers
-    replaced = [dns_address if _is_loopback(server) else server for server in servers]
-    if _is_loopback(dns_address):
-        # Rootless pods may be on the host's network, without cluster DNS. So the host's own
-        # servers stay, as a fallback.
+    replaced = [stand_in if _is_loopback(server) else server for server in servers]
+    if _is_loopback(stand_in):
+        # Rootless pods may be on the host's network, where the proxy cannot serve DNS. So the
+        # host's own servers stay, as a fallback.
         return _unique((*replaced, *servers))[:SERVERS_MAX]
     return _unique(replaced)
 

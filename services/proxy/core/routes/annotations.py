@@ -1,7 +1,4 @@
-"""Parses the ingress-nginx annotations that the built-in Ingress controller supports.
-
-Unlike in ingress-nginx, there is by default no limit on the body size and no read or send timeout.
-"""
+"""Parses the ingress-nginx annotations that the built-in Ingress controller supports."""
 
 import re
 from collections.abc import Mapping
@@ -28,6 +25,9 @@ _SIZE_SHIFTS: Final = {"k": 10, "m": 20, "g": 30}
 """The power of two that each size suffix stands for."""
 _GROUP_REFERENCES_MAX: Final = 16
 """How many references to regex groups, such as `$1`, a rewrite-target may have."""
+NO_LIMITS: Final = Rule(owner="")
+NGINX_LIMITS: Final = Rule(owner="", body_bytes_max=1 << 20, read_timeout_s=60, send_timeout_s=60)
+"""Source: ingress-nginx, docs/user-guide/nginx-configuration/configmap.md."""
 _TRAEFIK: Final = "traefik.ingress.kubernetes.io/router."
 
 
@@ -58,11 +58,14 @@ class Settings:
         return self.use_regex or self.rewrite_target not in ("", path)
 
 
-def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets) -> Settings:
+def parse(
+    owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets, defaults: Rule
+) -> Settings:
     """Return the settings of an Ingress. Raises Invalid, which names the annotation.
 
     `owner` names the Ingress in its rules, such as `Ingress default/shop`. `destinations` and
-    `secrets` resolve the hosts and Secrets that the authentication annotations name.
+    `secrets` resolve the hosts and Secrets that the authentication annotations name. `defaults` has
+    the limits that apply without an annotation.
     """
     read = Reader(meta.annotations)
     redirect = None
@@ -70,7 +73,6 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
         status = read(f"{name}-code", int, code)
         if location := read(name, values.template, ""):
             redirect = Redirect(status=status, location=location)
-    defaults = Rule(owner=owner)
     # Two of Traefik's annotations are understood too: they decide whether plain HTTP is served.
     entry_points_text = read("entrypoints", str.lower, "web,https", prefix=_TRAEFIK)
     entry_points = set(re.findall(r"\w+", entry_points_text))
@@ -97,7 +99,7 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
             redirect=redirect,
             request_headers=request_headers,
             rewrite_host=read("upstream-vhost", checked_host, ""),
-            body_bytes_max=read("proxy-body-size", _parse_size, 0),
+            body_bytes_max=read("proxy-body-size", _parse_size, defaults.body_bytes_max),
             connect_timeout_s=read("proxy-connect-timeout", seconds, defaults.connect_timeout_s),
             read_timeout_s=read("proxy-read-timeout", seconds, defaults.read_timeout_s),
             send_timeout_s=read("proxy-send-timeout", seconds, defaults.send_timeout_s),

@@ -14,7 +14,7 @@ from typing import Final
 from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.contracts import ingress_annotations
 from pybernetes.contracts.ingress_annotations import CLASS as BUILTIN_CLASS
-from pybernetes.contracts.ingress_annotations import CONTROLLER, NGINX
+from pybernetes.contracts.ingress_annotations import CONTROLLER, NGINX, NGINX_CLASS
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from pybernetes.machinery import well_known
 
@@ -147,8 +147,10 @@ def _parse_settings(
     """
     meta = ingress.metadata
     owner = format_rule_owner(meta.namespace, meta.name)
+    is_nginx = class_name(ingress) == NGINX_CLASS
+    limits = annotations.NGINX_LIMITS if is_nginx else annotations.NO_LIMITS
     try:
-        settings = annotations.parse(owner, meta, destinations, secrets)
+        settings = annotations.parse(owner, meta, destinations, secrets, limits)
     except Unread:
         settings = _closed_settings(ingress)
     except Invalid as error:

@@ -21,7 +21,8 @@ CLUSTER = Resolver(("10.96.0.10",), (*CLUSTER_SEARCHES, "corp.example"), ("ndots
 
 def fitted(**spec: Any) -> ResolverResult:
     tree = {"metadata": {"name": "web", "namespace": "shop"}, "spec": spec}
-    return resolver_of(msgspec.convert(tree, Pod), NODE, "10.96.0.10", "cluster.local")
+    pod = msgspec.convert(tree, Pod)
+    return resolver_of(pod, NODE, "10.96.0.10", "cluster.local", outside_dns_address="10.96.0.0")
 
 
 def test_resolv_conf_is_parsed_as_by_the_kubelet() -> None:
@@ -80,17 +81,26 @@ def test_entries_over_the_limits_are_dropped_with_a_warning() -> None:
 
 
 @pytest.mark.parametrize(
-    ("dns", "host_network", "expected"),
+    ("outside", "host_network", "has_node_network", "expected"),
     [
-        ("10.96.0.10", False, ("10.96.0.10", "192.0.2.1")),
-        ("10.96.0.10", True, ("127.0.1.1", "::1", "192.0.2.1")),
-        ("127.96.0.10", False, ("127.96.0.10", "192.0.2.1", "127.0.1.1")),
+        ("10.96.0.0", False, False, ("10.96.0.0", "192.0.2.1")),
+        ("10.96.0.0", True, True, ("10.96.0.0", "192.0.2.1")),
+        ("10.96.0.0", True, False, ("127.0.1.1", "::1", "192.0.2.1")),
+        ("127.96.0.0", False, False, ("127.96.0.0", "192.0.2.1", "127.0.1.1")),
     ],
 )
-def test_a_loopback_resolver_is_reached_through_cluster_dns(dns, host_network, expected) -> None:
+def test_a_loopback_resolver_is_reached_through_the_server_without_services(
+    outside, host_network, has_node_network, expected
+) -> None:
     spec = {"dnsPolicy": "Default", "hostNetwork": host_network, "containers": []}
-    node = Resolver(("127.0.1.1", "::1", "192.0.2.1"))
-    fitted = resolver_of(msgspec.convert({"spec": spec}, Pod), node, dns, "cluster.local")
+    fitted = resolver_of(
+        msgspec.convert({"spec": spec}, Pod),
+        Resolver(("127.0.1.1", "::1", "192.0.2.1")),
+        "10.96.0.10",
+        "cluster.local",
+        outside_dns_address=outside,
+        has_node_network=has_node_network,
+    )
     assert fitted == ResolverResult(Resolver(expected))
 
 
