@@ -55,7 +55,7 @@ class Way(NamedTuple):
     sides: tuple[str, ...]
     """The sides that its packets pass, from the client's to the server's."""
     is_from_node: bool = False
-    """Whether the client is a hostNetwork pod, in the own network of a strict cluster's node."""
+    """Whether the client is a hostNetwork pod, in the own network of its node."""
 
     def is_cut(self, faults: NodeFaults) -> bool:
         return any(faults.is_cut(*hop) for hop in pairwise(self.sides))

@@ -1,4 +1,4 @@
-"""A strict cluster of two nodes, with a server on each kind of port of a node network."""
+"""A cluster of two nodes, with a server on each kind of port of a node network."""
 
 import os
 from collections.abc import Callable

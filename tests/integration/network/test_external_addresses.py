@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
+from pybernetes.cluster.spec import load
 
 from ..machines.test_bootstrap_kubeconfig import PROBE_SCRIPT, WAIT_SCRIPT, machines
 from .test_pod_egress import PRINT_SOURCE_IPS, SERVER, pod
@@ -87,7 +88,12 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
         )
         ranges = [f"{outside.address}/32"]
         lab.create(
-            service("front", type="LoadBalancer", loadBalancerSourceRanges=ranges),
+            service(
+                "front",
+                type="LoadBalancer",
+                loadBalancerSourceRanges=ranges,
+                externalTrafficPolicy="Local",
+            ),
             service("neighbor", externalIPs=[outside.address], clusterIP=EXTRA_IP),
         )
         outside.run(sys.executable, "-c", WAIT_SCRIPT, BALANCER)
@@ -96,15 +102,14 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
         assert (
             source_ips(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
         )
-        with pytest.raises(AssertionError, match="ConnectionRefusedError"):
-            source_ips(host, f"tcp:{BALANCER}:80")
+        assert host.run(sys.executable, "-c", PROBE_SCRIPT, "0.5", f"{BALANCER}:80").split() == []
         targets = [f"{kind}:{x}:80" for x in (outside.address, EXTRA_IP) for kind in ("tcp", "udp")]
         status = json.loads(lab.kubectl("get", "pod/client", "-o=json"))["status"]
         client = status["podIP"]
-        node = status["hostIP"]
+        host_ip = load(lab.directory).gateway_ip
         output = lab.kubectl("exec", "client", "--", "python3", "-c", PRINT_SOURCE_IPS, *targets)
-        assert output.split() == [client] * 4
-        assert source_ips(host, *targets) == [node] * 4
+        assert output.split() == [host_ip] * 2 + [client] * 2  # an external IP masquerades
+        assert source_ips(host, *targets) == [host_ip] * 4
         # An external IP captures only its Service port, and a ServiceCIDR does not capture the LAN.
         assert source_ips(host, f"tcp:{outside.address}:8000") == [host.address]
         assert (
@@ -121,6 +126,6 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
         for name in ("proxy", "controller"):
             host.kill(pids[name], signal.SIGKILL)
         lab.wait_without(f"to {outside.address}")
-        assert source_ips(host, "tcp:198.51.100.7:80") == [node]
+        assert source_ips(host, "tcp:198.51.100.7:80") == [host_ip]
         assert source_ips(outside, f"tcp:{BALANCER}:80") == [outside.address]
     assert lab.routing() == before

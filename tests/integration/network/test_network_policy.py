@@ -119,6 +119,18 @@ class World:
 
         return asyncio.run(ask()).splitlines()
 
+    def assert_guest_reaches_only_the_lobby(self):
+        """As with kube-proxy, a SYN that gets the Service's other backend is dropped."""
+        served_count = dropped_count = 0
+        while served_count < 5 or not dropped_count:
+            with self.connection("guest", "svc/both", 80, DROPPED_S) as sock:
+                if sock is None:
+                    dropped_count += 1
+                else:
+                    sock.settimeout(WAIT_S)
+                    assert sock.recv(999) == b"lobby"
+                    served_count += 1
+
     def assert_guest_is_denied(self):
         assert [self.connects(each, "vault") for each in ("clerk", "guest")] == [True, False]
         assert not self.connects("guest", "svc/vault")
@@ -168,7 +180,7 @@ def test_policy_admits_only_allowed_clients_on_every_pod_address(world):
     assert world.fetch("vault", "svc/vault") == "vault"
     with socket.create_connection((world.ip["svc/vault"], 80), WAIT_S) as from_node:
         assert from_node.recv(99) == b"vault"
-    assert {world.fetch("guest", "svc/both") for _ in range(20)} == {"lobby"}
+    world.assert_guest_reaches_only_the_lobby()
 
 
 def test_why_command_names_the_deciding_policy(world):
@@ -266,7 +278,7 @@ def test_new_pod_waits_for_the_proxy_which_restarts_without_apiserver(world):
         world.cluster.kill("proxy")
         while not serves(world):
             pass
-        assert {world.fetch("guest", "svc/both") for _ in range(20)} == {"lobby"}
+        world.assert_guest_reaches_only_the_lobby()
         world.assert_guest_is_denied()
     finally:
         service_faults.thaw(world.spec, "apiserver")

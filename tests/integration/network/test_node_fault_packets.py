@@ -60,7 +60,7 @@ class Owner:
         return self.run("up", *flags, f"--api-port={free_port()}", f"--owner={os.getpid()}")
 
 
-@pytest.fixture(scope="module", params=["root", "root strict", "rootless", "rootless strict"])
+@pytest.fixture(scope="module", params=["root", "rootless"])
 def cluster(request, pyb_factory, tmp_path_factory):
     with ExitStack() as stack:
         if "rootless" in request.param:
@@ -68,8 +68,7 @@ def cluster(request, pyb_factory, tmp_path_factory):
         else:
             owner = Owner(tmp_path_factory.mktemp("faults"))
             stack.callback(owner.run, "down", "--purge")
-        mode = "--strict" if "strict" in request.param else "--full"
-        owner.up("--nodes=3", "--runtime=process", mode)
+        owner.up("--nodes=3", "--runtime=process")
         (owner.home / "image.tar").write_bytes(archive(IMAGE, busybox()))
         owner.run("load", owner.home / "image.tar")
         spec = load(owner.home / "data")

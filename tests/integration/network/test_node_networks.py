@@ -1,4 +1,4 @@
-"""The own networks of a strict cluster's nodes, as root and rootless. The tests run in order."""
+"""The own networks of a cluster's nodes, as root and rootless. The tests run in order."""
 
 import os
 import socket
@@ -78,7 +78,7 @@ def lab(request, tmp_path_factory, pyb_factory: Clusters) -> Iterator[Lab]:
             flag = f"--data-dir={home / 'data'}"
             lab = Lab(home / "data", lambda *arguments: run(PYBERNETES, *arguments, flag))
             stack.callback(lab.run, "down", "--purge")
-            lab.up("--strict", "--nodes=2", "--runtime=process", f"--api-port={free_port()}")
+            lab.up("--nodes=2", "--runtime=process", f"--api-port={free_port()}")
             (home / "image.tar").write_bytes(image)
             lab.run("load", home / "image.tar")
         cluster = stack.enter_context(pyb_factory.existing(lab.spec.kubeconfig))
@@ -367,21 +367,13 @@ def test_an_added_node_gets_a_network_and_takes_it_along(lab: Lab):
     lab.wait_connected()
 
 
-def test_down_removes_the_networks_and_strict_decides_whether_they_return(lab: Lab):
-    def down() -> None:
-        for each in lab.pyb.list("pods"):  # their restarts would be delayed
-            lab.pyb.delete("pod", each["metadata"]["name"])
-        lab.run("down")
-
-    down()
+def test_down_removes_the_networks_and_up_restores_them(lab: Lab):
+    for each in lab.pyb.list("pods"):  # their restarts would be delayed
+        lab.pyb.delete("pod", each["metadata"]["name"])
+    lab.run("down")
     assert lab.spec.bridge not in host_state()
     assert list(lab.spec.node_networks.iterdir()) == []
-    lab.up("--no-strict")
-    lab.pyb.apply(pod("host-2", "node-2", host_network=True))
-    lab.pyb.wait("pod", "host-2", "Ready", timeout_s=WAIT_S)
-    assert get("127.0.0.1", PORT) == "node-2 127.0.0.1"
-    down()
-    lab.up("--strict")
+    lab.up()
     lab.deploy()
     lab.wait_connected()
     assert lab.ask("web-1", "tls:kubernetes.default.svc:443") == ["connected"]

@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
+from pybernetes.cluster.spec import load
 
 from ..machines.test_bootstrap_kubeconfig import WAIT_SCRIPT, machines
 
@@ -122,12 +123,10 @@ def test_egress_is_masqueraded_and_backends_see_the_client_ip(machines, tmp_path
             *kubectl, "exec", "client", "--", "sh", "-c", "cat /proc/net/if_inet6 || true"
         )
         assert "eth0" not in interfaces  # a link-local address would bypass NetworkPolicy
-        nodes = {client["hostIP"], server["hostIP"]}
-        assert set(source_ips("server", f"tcp:{cluster_ip}:80")) <= nodes
-        assert (
-            host.run(sys.executable, "-c", PRINT_SOURCE_IPS, f"tcp:{cluster_ip}:80").strip()
-            in nodes
-        )
+        host_ip = load(tmp_path / "cluster").gateway_ip
+        assert source_ips("server", f"tcp:{cluster_ip}:80") == [host_ip]
+        from_host = host.run(sys.executable, "-c", PRINT_SOURCE_IPS, f"tcp:{cluster_ip}:80")
+        assert from_host.strip() == host_ip
 
         host.run("nft", "flush", "ruleset")
         while host.run("nft", "list", "tables").count("pybernetes") < 3:
