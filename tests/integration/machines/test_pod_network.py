@@ -140,7 +140,8 @@ def assert_services_work(control, pods, hosts, outside):
             until(lambda c=client, a=address: c.reaches(a, 80))
             for kind, size in ((UDP, 1472), (UDP, 20_000), (TCP, 100_000)):
                 server, source_address = client.query(address, 80, kind, size)
-                assert (server, source_address == client.address) == (name, client.name != name)
+                keeps_source = address == web and client.name != name  # a load balancer masquerades
+                assert (server, source_address == client.address) == (name, keeps_source)
         assert socket.inet_aton(web) in client.exchange(spec.dns_address, 53, query, UDP)
     for host, pod in zip(hosts, pods, strict=True):
         gateway = pod.address.rpartition(".")[0] + ".1"
@@ -151,7 +152,8 @@ def assert_services_work(control, pods, hosts, outside):
         for client in (*pods, *hosts):
             assert client.query(pod.address)[0] == client.query(gateway, HOST_PORT)[0] == pod.name
             assert client.query(gateway, NODE_PORT)[0] == "far"
-    assert outside.query(hosts[2].address, NODE_PORT, UDP) == ("far", outside.address)
+    node_ip = pods[2].address.rpartition(".")[0] + ".1"
+    assert outside.query(hosts[2].address, NODE_PORT, UDP) == ("far", node_ip)
     with hosts[0].new_socket() as bound:  # its replies must return through the tunnel too
         bound.bind((hosts[0].address, 0))
         bound.settimeout(60)

@@ -25,6 +25,7 @@ COREFILE = """.:53 {{
   kubernetes cluster.local in-addr.arpa ip6.arpa {{
     kubeconfig {spec.kubeconfig} {spec.context}
     pods insecure
+    ttl 30
   }}
   {override}
 }}
