@@ -336,7 +336,7 @@ class _Services:
 
 
 def _variables(spec: ClusterSpec) -> dict[str, str]:
-    """Return the only variables that apply here: those that shorten a strict cluster's timeouts."""
+    """Return the only variables that apply here: those that shorten Kubernetes' timeouts."""
     names = node_timeouts.VARIABLES if spec.strict else ()
     return {name: os.environ[name] for name in names if name in os.environ}
 

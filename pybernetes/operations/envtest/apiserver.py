@@ -55,7 +55,8 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
     )
     values_by_flag["emulated-version"] = [f"1.{minor}"]
     values_by_flag["feature-gates"] = [
-        *_settable_gates(minor, flags.take_list(values_by_flag, "feature-gates"), warnings)
+        *releases.upstream_defaults(f"1.{minor}"),
+        *_settable_gates(minor, flags.take_list(values_by_flag, "feature-gates"), warnings),
     ]
     warnings += _api_warnings(
         releases.Release(minor), flags.take_list(values_by_flag, "runtime-config")

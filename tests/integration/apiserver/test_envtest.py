@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from pybernetes.operations.envtest.apiserver import configure
 from tests.support.envtest import Environment
 from tests.support.paths import ROOT
 from tests.support.waiting import until, until_logged
@@ -254,6 +255,7 @@ def test_kube_apiserver_prints_its_version(assets: Path) -> None:
 
 SUITE = """
 import os, pathlib, subprocess, sys, tempfile
+from pybernetes.operations.envtest.apiserver import configure
 from tests.support.envtest import Environment
 
 with tempfile.TemporaryDirectory() as home:
@@ -275,3 +277,14 @@ def test_a_user_who_is_not_root_runs_a_suite() -> None:
     command = [*nobody, sys.executable, "-c", SUITE]
     environ = {**os.environ, "TMPDIR": "/tmp"}
     assert subprocess.check_output(command, cwd=ROOT, env=environ, text=True) == "201\n"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_on"), [((), False), (("--feature-gates=ContainerStopSignals=true",), True)]
+)
+def test_gates_have_the_defaults_of_kube_apiserver(
+    tmp_path: Path, arguments: tuple[str, ...], is_on: bool
+) -> None:
+    release = configure("1.36", (f"--cert-dir={tmp_path}", *arguments), warnings=[]).release
+    assert not release.keeps_gated_fields
+    assert release.disables("ContainerStopSignals") != is_on
