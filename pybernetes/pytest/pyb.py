@@ -132,9 +132,8 @@ class Cluster:
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
         is_dedicated = self._life is not None
         if self.spec is None or not (is_dedicated or volumes):
-            raise ValueError(
-                f"{verb}: needs {IN_TEST_PROCESS}. Any local cluster allows snapshot(volumes=True)"
-            )
+            advice = ". Any local cluster allows volumes=True" if verb == "snapshot" else ""
+            raise ValueError(f"{verb}: needs {IN_TEST_PROCESS}{advice}")
         from pybernetes.testbed.snapshot import take
 
         await self.all_settled(SETTLE_S)

@@ -188,10 +188,15 @@ def test_a_start_that_is_too_slow_is_named(pyb: Pyb, pyb_factory: Clusters, monk
         ({"ignore": "Secret"}, "ignore: Invalid value: 'Secret': must be a list"),
         ({"time_limit_s": float("nan")}, "time_limit_s: Invalid value: nan"),
         ({"shard": "0/2"}, "shard: Invalid value: '0/2': must be like 1/4"),
-        ({}, "explore: needs a dedicated cluster"),
     ],
 )
-@pytest.mark.pybernetes(isolation="namespace")
 def test_bad_input_is_refused(pyb: Pyb, options: dict[str, Any], message: str) -> None:
     with pytest.raises(ValueError, match=message):
         pyb.explore(switch_on, command("none"), **options)
+
+
+def test_a_cluster_of_separate_processes_is_refused(pyb: Pyb, pyb_factory: Clusters) -> None:
+    with pyb_factory.in_processes(runtime="fake") as cluster:
+        namespace = cluster.namespace()
+        with pytest.raises(ValueError, match="explore: needs a dedicated cluster"):
+            namespace.explore(switch_on, command("none"))

@@ -201,7 +201,7 @@ spec:
 @pytest.mark.needs("kubectl", "user-namespaces")
 @pytest.mark.parametrize("start", [Clusters.__call__, Clusters.in_processes])
 def test_a_snapshot_can_have_volumes(pyb_factory, start) -> None:
-    with start(pyb_factory) as cluster:
+    with start(pyb_factory, images="never") as cluster:
         pyb = cluster.namespace()
         pyb.apply(NOTES)
         until(lambda: pyb.kubectl("logs", "notes"), "run\n", ignoring=(Exception,))
@@ -277,7 +277,7 @@ def test_the_marker_works_rootless_and_explains_bad_arguments(pytester: pytest.P
             "E *snapshot: Invalid value: 'missing': there is no such fixture, or file */missing",
             "E *'tmp_path': the fixture must return pyb.snapshot() or the path of a file, *",
             "E *: must be the name of a fixture, or a path",
-            "E *nodes: Forbidden: a snapshot has the settings of the cluster in which it was taken",
+            "E *nodes: Invalid value: 2: the snapshot has nodes=1",
             "E *isolation: Invalid value: 'namespace'*",
         ]
     )
