@@ -95,10 +95,11 @@ class Load:
             yield
 
     async def _is_guestbook_steady(self) -> bool:
-        deployment = await self._client.get_raw(Deployment.resource, "guestbook", NAMESPACE)
-        pods = await self._client.list(Pod, NAMESPACE, label_selector="app=guestbook")
-        is_terminating = any(pod.metadata.deletion_timestamp for pod in pods.items)
-        return is_settled({**deployment, "kind": "Deployment"}) and not is_terminating
+        """Return whether there is no surplus pod, without which a rollout deletes none."""
+        deployment = await self._client.get(Deployment, "guestbook", NAMESPACE)
+        selector = f"app=guestbook,role!={workload.NEVER_READY}"
+        pods = await self._client.list(Pod, NAMESPACE, label_selector=selector)
+        return len(pods.items) == deployment.spec.replicas
 
     async def _next_guestbook_rollout(self) -> None:
         async with self._guestbook_lock:
