@@ -28,6 +28,7 @@ from pybernetes.services.nodeagent.pods.actions import PodActions
 from pybernetes.services.nodeagent.pods.addresses import AddressPool
 from pybernetes.services.nodeagent.pods.prober import Prober
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
+from pybernetes.services.nodeagent.runtime.process.network import interface_of
 from pybernetes.services.nodeagent.runtime.protocol import ContainerRuntime
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
 from pybernetes.services.nodeagent.volumes.sources import Sources
@@ -131,8 +132,10 @@ def _interfaces(settings: Config) -> Iterator[str]:
         if kernel.index(settings.bridge) is None:
             return
     command = ("ip", "-json", "link", "show", "master", settings.bridge)
+    node_interface = interface_of(f"{settings.bridge}/{settings.node_ip}")  # of its node network
     for port in filter(None, json.loads(subprocess.check_output(command))):
-        yield f"interface {port['ifname']}"
+        if port["ifname"] != node_interface:
+            yield f"interface {port['ifname']}"
 
 
 def _files(settings: Config) -> Iterator[str]:
