@@ -65,6 +65,7 @@ def add_command(commands: Commands) -> None:
 
 def _build(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.images.build import build_for_cluster, build_for_user
+    from pybernetes.operations.images.loading import pull_warnings
 
     spec = selected_or_none(arguments)
     archive = archive_path(arguments)
@@ -72,6 +73,9 @@ def _build(arguments: argparse.Namespace) -> int:
         build_into_archive(arguments, spec, archive)
     elif spec:
         run_build(arguments, lambda job: build_for_cluster(job, spec))
+        if not docker_flags.is_quiet(arguments):
+            for warning in pull_warnings(spec, _qualified_tags(arguments)):
+                _print_to_stderr(warning)
     else:
         run_build(arguments, build_for_user)
         if not docker_flags.is_quiet(arguments):

@@ -17,6 +17,19 @@ NO_POD_ADDRESS: Final = "has no address"
 """Part of a node agent's refusal to connect the API server to a pod without an IP address."""
 TRANSIENT_MIGRATION_ERROR: Final = "transient error"
 """Part of the Running condition of a StorageVersionMigration that is retrying a failed write."""
+LOCAL_IMAGE_IGNORED: Final = "LocalImageIgnored"
+"""The reason of the event about a pull of an image that was built or loaded for the node."""
+USE_LOCAL_IMAGE: Final = (
+    "Set imagePullPolicy: IfNotPresent, or leave that field out and use another tag than latest"
+)
+
+
+def format_local_image_ignored(image: str) -> str:
+    """Return the first sentence of a LOCAL_IMAGE_IGNORED event."""
+    return (
+        f'The node has image "{image}", but pulls it, because imagePullPolicy is Always, which is'
+        " the default for the tag latest."
+    )
 
 
 def format_mirror_failure(mirror: str, cause: str) -> str:

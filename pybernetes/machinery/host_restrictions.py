@@ -16,7 +16,10 @@ The proxy writes it before it becomes ready, and after each change of the host's
 NO_RAW_SOCKETS_MARKER: Final = "no-raw-sockets"
 """The file in the proxy's data directory that exists while NO_RAW_SOCKETS applies."""
 RESTART: Final = "pybernetes down && pybernetes up"
-USE_FULL: Final = f"{RESTART} --full"
+USE_IMAGES: Final = f"{RESTART} --images always"
+USE_POD_NETWORK: Final = f"{RESTART} --rootless-network isolated"
+USE_FULL: Final = f"{USE_IMAGES} --rootless-network isolated"
+"""The fix for what needs both defaults, such as several user IDs in a rootless pod."""
 FULL_PATH: Final = '"$(command -v pybernetes)"'
 """The `pybernetes` command as sudo needs it: sudo's PATH lacks the virtualenv."""
 WITHOUT_PRIVILEGES: Final = (
@@ -139,7 +142,7 @@ NO_SCOPE: Final = Restriction("this node was started without cgroups", RESTART)
 NEEDS_ROOT: Final = {
     "hostPID": Restriction("only root may mount the host's /proc", USE_ROOT),
     "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", USE_ROOT),
-    "privileged": Restriction("this cluster was not started with --full", USE_FULL),
+    "privileged": Restriction("this cluster uses the host's programs or network", USE_FULL),
     "mountPropagation: Bidirectional": Restriction("only root may mount on the host", USE_ROOT),
 }
 

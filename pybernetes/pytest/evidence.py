@@ -13,6 +13,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.inspection import status
 
+from . import advice
 from .waiting import events_of
 
 if TYPE_CHECKING:
@@ -47,8 +48,9 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
         problem = f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
         return "\n".join((*reports, problem))
     lines = list(reports)
-    if files[EVENTS] not in error_text:
-        lines += ["Events:", files[EVENTS]]
+    events = advice.for_test(files[EVENTS]) if pyb.cluster.is_temporary else files[EVENTS]
+    if events not in error_text:
+        lines += ["Events:", events]
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")

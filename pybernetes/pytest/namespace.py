@@ -61,6 +61,7 @@ class _Cluster(teardown.Cluster, Protocol):
 
     kubeconfig: Path
     directory: Path
+    is_temporary: bool
 
     @property
     def authority(self) -> Path | None: ...
@@ -240,6 +241,7 @@ class Namespace[C: _Cluster]:
             timeout_s=forms.seconds(timeout_s),
             diagnose=partial(self._diagnose, resource, name),
             describe_actual=goal.describe_actual,
+            is_temporary=self.cluster.is_temporary,
         )
         return _as_kind(kind, obj)
 

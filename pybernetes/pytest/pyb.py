@@ -81,6 +81,8 @@ class Cluster:
         self._life = life
         self._clock = clock
         self._end = end
+        self.is_temporary = end is not None
+        """Whether the cluster ends with this run."""
         self._annotations = annotations
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None

@@ -17,6 +17,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
+from . import advice
 from .forms import invalid
 
 EVENTS_SHOWN = 20
@@ -183,11 +184,14 @@ async def wait(
     timeout_s: float,
     diagnose: Callable[[], Awaitable[str]] | None = None,
     describe_actual: Callable[[Json], str] | None = None,
+    *,
+    is_temporary: bool = False,
 ) -> Json:
     """Return the object once the predicate holds; for a deleted object, its final state.
 
     On a timeout, raises AssertionError with the result of `diagnose`, the object's last state and
     the namespace's Events. `test`, `description` and `describe_actual` are the fields of a `Goal`.
+    If the cluster `is_temporary`, the advice is about the test.
     """
     test = TolerantPredicate(test)
     selector = f"metadata.name={name}"
@@ -236,7 +240,8 @@ async def wait(
         *details,
         f"Events in its namespace:\n{events_task.result()}",
     )
-    raise AssertionError("\n\n".join(filter(None, parts)))
+    message = "\n\n".join(filter(None, parts))
+    raise AssertionError(advice.for_test(message) if is_temporary else message)
 
 
 async def _text_or_reason(text: Awaitable[str], failure_prefix: str) -> str:

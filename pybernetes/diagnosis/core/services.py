@@ -12,7 +12,7 @@ from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
 from pybernetes.machinery import labels, well_known
 from pybernetes.machinery.conditions import is_ready
-from pybernetes.machinery.host_restrictions import USE_FULL
+from pybernetes.machinery.host_restrictions import USE_POD_NETWORK
 
 from . import managers, network_policies, steps
 from .findings import ERROR, WARNING, Ref, Severity
@@ -79,7 +79,9 @@ def _check_listeners(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
             if is_expected and not inquiry.wants_details:
                 continue
             next_steps = steps.kubectl("Choose a port from 1024", "edit", ref, field=_PORTS_FIELD)
-            next_steps += steps.on_host("Give pods their own network", USE_FULL)
+            next_steps += steps.on_host(
+                "If the cluster has --rootless-network host, give pods their own", USE_POD_NETWORK
+            )
         summary = f"The proxy cannot listen on {listener.address} for {ref.title}."
         other_addresses = abbreviate(
             other.address for other in working_listeners if other.port_name == listener.port_name

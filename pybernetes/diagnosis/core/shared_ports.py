@@ -2,7 +2,7 @@
 
 Pybernetes can run several nodes on one machine. The scheduler treats their host ports as separate,
 but they are all that machine's, so the second pod that listens on a port fails. That does not
-apply to the nodes of a strict cluster, if they have their own networks.
+apply to nodes that have their own networks, as the process runtime's do by default.
 """
 
 import re
@@ -29,7 +29,7 @@ _SHARED_PORTS_EXPLANATION: Final = (
 )
 _ADVICE: Final = (
     "Make the container listen only on its node's address (fieldRef: status.hostIP),"
-    " remove hostNetwork, or use a strict cluster with the process runtime"
+    " remove hostNetwork, or use a cluster whose nodes have their own networks"
 )
 
 Port = tuple[int, str]

@@ -31,6 +31,9 @@ _MISSING_VOLUME_KEY: Final = re.compile(
 )
 _PULL_BACK_OFF_PREFIX: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
 _RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
+_UNREACHABLE: Final = re.compile(
+    r"cannot connect|connection refused|dial tcp|no such host|timed out|timeout", re.IGNORECASE
+)
 _RUNS_AS_ROOT: Final = re.compile(r"has runAsNonRoot and image|runAsUser breaks non-root policy")
 _NO_PROGRAM: Final = re.compile(r"no such file|executable file not found", re.IGNORECASE)
 
@@ -41,6 +44,7 @@ _IMAGELESS_NODE_PHRASES: Final = (
     diagnosed_messages.NO_IMAGE_VOLUMES,
 )
 """Phrases from a node that runs pods without their images."""
+_NOT_IN_A_REGISTRY: Final = "An image that is in no registry must be built or loaded for the nodes."
 
 
 def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> Cause:
@@ -51,9 +55,7 @@ def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> C
     if reason == "ErrImageNeverPull":
         image = run.container.image
         summary = f'Image "{image}" is not loaded, and its imagePullPolicy is Never.'
-        end_of_options = ["--"] if image.startswith("-") else []
-        command = shlex.join(("pybernetes", "load", *end_of_options, image))
-        next_steps = steps.on_host("Load it from a file, or from Docker", command)
+        next_steps = _load_steps(image)
         return Cause(
             reason=reason,
             summary=summary,
@@ -63,7 +65,7 @@ def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> C
             report_after=report_after,
         )
     if reason in _PULL_REASONS:
-        return _pull_failure(inquiry, run, message)
+        return _ignored_local_image(inquiry, run, message) or _pull_failure(inquiry, run, message)
     if cause := missing_configuration(pod, message) or check_needs_root(inquiry, pod, message):
         return cause
     awaits_certificate = message.endswith(diagnosed_messages.CERTIFICATE_NOT_ISSUED)
@@ -81,7 +83,7 @@ def explain(inquiry: Inquiry, run: ContainerRun, reason: str, message: str) -> C
             report_after=report_after,
         )
     if any(phrase in message for phrase in _IMAGELESS_NODE_PHRASES):
-        next_steps = steps.on_host("Run pods on their images", host_restrictions.USE_FULL)
+        next_steps = steps.on_host("Run pods on their images", host_restrictions.USE_IMAGES)
     elif message.endswith(host_restrictions.NOEXEC_MOUNT):
         next_steps = steps.on_host(
             "Check the data directory on the node's host", "pybernetes doctor"
@@ -192,6 +194,45 @@ def check_needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
     )
 
 
+def _ignored_local_image(inquiry: Inquiry, run: ContainerRun, message: str) -> Cause | None:
+    """Return the cause if a failed pull is that of an image that was built or loaded."""
+    pod = run.pod
+    explanation = diagnosed_messages.format_local_image_ignored(run.container.image)
+    events = inquiry.warning_events(pod, diagnosed_messages.LOCAL_IMAGE_IGNORED)
+    if not any(explanation in event.message for event in events):
+        return None
+    return Cause(
+        reason="ImagePullBackOff",
+        summary=f'{run.title} cannot pull image "{run.container.image}", which its node has.',
+        chain=(Ref.of(pod),),
+        evidence=[explanation, _PULL_BACK_OFF_PREFIX.sub("", message)],
+        next_steps=changes.edit_pod_spec(inquiry, pod, diagnosed_messages.USE_LOCAL_IMAGE),
+        report_after=creation_time(pod) + APPLY_GRACE,
+    )
+
+
+def _load_steps(image: str) -> steps.Steps:
+    end_of_options = ["--"] if image.startswith("-") else []
+    command = shlex.join(("pybernetes", "load", *end_of_options, image))
+    return steps.on_host("Load it from a file, or from Docker", command)
+
+
+def _steps_without_registry(image: str) -> steps.Steps:
+    """Return the steps that give the nodes an image which they cannot pull."""
+    if "@" in image:  # a build cannot choose its digest
+        return _load_steps(image)
+    command = shlex.join(("pybernetes", "build", "-t", image, "."))
+    return steps.on_host("Build it from its Dockerfile", command) + _load_steps(image)
+
+
+def _policy_note(run: ContainerRun) -> list[str]:
+    """Return evidence if building or loading a container's image would not be enough."""
+    if run.container.image_pull_policy != "Always":
+        return []
+    cause = "With imagePullPolicy: Always, a node pulls even an image that it has"
+    return [f"{cause}. {diagnosed_messages.USE_LOCAL_IMAGE}."]
+
+
 def _pull_failure(inquiry: Inquiry, run: ContainerRun, message: str) -> Cause:
     """Return the cause for a container whose image cannot be pulled."""
     pod = run.pod
@@ -216,6 +257,12 @@ def _pull_failure(inquiry: Inquiry, run: ContainerRun, message: str) -> Cause:
         if mirrors := diagnosed_messages.parse_failed_mirrors(message):
             check_mirrors = steps.advise(f"Check the mirror {' and '.join(mirrors)}, and its login")
             next_steps = check_mirrors + next_steps
+        elif _UNREACHABLE.search(message):
+            problem += ": its registry cannot be reached"
+            next_steps = _steps_without_registry(run.container.image) + next_steps
+            evidence += _policy_note(run)
+        else:
+            evidence.append(_NOT_IN_A_REGISTRY)
     return Cause(
         reason="ImagePullBackOff",
         summary=f"{problem}.",

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pybernetes.api.core_v1 import Event
 from pybernetes.contracts import forgiven
+from pybernetes.machinery import diagnosed_messages
 
 from . import steps
 from .findings import WARNING, Ref
@@ -50,6 +51,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         "ScaleDownFailed",
         "TracerLimit",
         "ImageArchitectureMismatch",
+        diagnosed_messages.LOCAL_IMAGE_IGNORED,
         *forgiven.REASONS,
     }
 )

@@ -1,4 +1,4 @@
-"""The user namespace of a rootless `--full` cluster, in which the node agents run as root.
+"""The user namespace of a rootless cluster, in which the node agents run as root.
 
 There they mount volumes and change the owners of files with the same code as a root cluster. Root
 of the namespace is the cluster's user on the host, and the other IDs are that user's subordinate

@@ -5,7 +5,7 @@ own image store for "process".
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -22,7 +22,8 @@ from pybernetes.engine.images.built import DAMAGED, BuiltImage
 from pybernetes.engine.images.layer_kinds import kind as layer_kind
 from pybernetes.engine.images.store import EMPTY_LAYER, DamagedImage, Store, has_owners
 from pybernetes.formats.platforms import architecture_mismatch
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.diagnosed_messages import USE_LOCAL_IMAGE
+from pybernetes.machinery.host_restrictions import USE_IMAGES, Restriction
 from pybernetes.services.nodeagent.runtime.detect import (
     START_TIMEOUT_S,
     auto_choice,
@@ -73,7 +74,21 @@ def load_image(
         for loaded_name in names:
             if stored := Store(spec.image_store).find(loaded_name):
                 _warn_of_architecture(loaded_name, architecture_of(stored.document), report)
+    for warning in pull_warnings(spec, names):
+        report(warning)
     return names
+
+
+def pull_warnings(spec: ClusterSpec, names: Iterable[str]) -> list[str]:
+    """Return a warning for each name of a built or loaded image that pods pull by default."""
+    if not spec.strict:
+        return []
+    return [
+        f"Warning: the nodes have {name}, but a pod pulls the tag latest by default, as on kind."
+        f" {USE_LOCAL_IMAGE}."
+        for name in names
+        if name.endswith(":latest") or ":" not in name.rpartition("/")[2]
+    ]
 
 
 def _means_archive(source: str, runtime: str) -> bool:
@@ -196,10 +211,7 @@ def require_images(spec: ClusterSpec) -> str:
     if runtime == "docker":
         _require_docker()
     if runtime == "process" and spec.images == "never":
-        raise ClusterError(
-            "this cluster uses no images; to enable them, run `pybernetes down`, then"
-            " `pybernetes up --images=auto`"
-        )
+        raise ClusterError(f"this cluster uses no images; run `{USE_IMAGES}`")
     return runtime
 
 

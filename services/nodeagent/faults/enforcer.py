@@ -37,7 +37,7 @@ from pybernetes.linux import rootless_network
 from pybernetes.linux.node_networks import socket_inside
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.logs import get_logger
-from pybernetes.machinery.host_restrictions import RESTART, USE_FULL
+from pybernetes.machinery.host_restrictions import RESTART, USE_POD_NETWORK
 from pybernetes.uninterrupted import in_new_thread
 
 from ..config import Config
@@ -87,7 +87,7 @@ class OwnFaults:
         if not own_process.is_claimed:
             return (
                 "the pods of a cluster in the test's process share the host's network, which cannot"
-                ' be cut; mark the test with pytest.mark.pybernetes(full=True) or runtime="fake"'
+                ' be cut; remove full=False or images= from its marker, or set runtime="fake"'
             )
         if failure := rootless_network.failure(self._config.rootless_network):
             return (
@@ -95,7 +95,9 @@ class OwnFaults:
                 " `pybernetes doctor` says how to allow user namespaces"
             )
         if runtime.shares_network:
-            return f"its pods share the host's network, which cannot be cut; run `{USE_FULL}`"
+            return (
+                f"its pods share the host's network, which cannot be cut; run `{USE_POD_NETWORK}`"
+            )
         if not runtime.uses_bridge:
             return "another CNI plugin connects its pods; remove that plugin's configuration"
         return self._refusal_for_pods(await self._power.observe())

@@ -111,6 +111,26 @@ class StepRunner:
             if failure.reason != PULL_FAILED:
                 del self.failures[name]
 
+    def awaited_images(self) -> dict[str, str]:
+        """Return, by container, each image that needs no further pull once the node has it."""
+        return {
+            container.name: container.image
+            for container in all_containers(self._pod)
+            if (failure := self.failures.get(container.name))
+            and (failure.reason, failure.image) == (PULL_FAILED, container.image)
+            and container.image_pull_policy != "Always"
+        }
+
+    async def notice_new_images(self) -> None:
+        """End the pull back-off of each container whose image has been built or loaded since.
+
+        Kubernetes: `EnsureImageExists`, which looks for the image before it checks the back-off.
+        """
+        for name, image in self.awaited_images().items():
+            with contain_errors("image lookup", pod=self._pod.metadata.name):
+                if await self._actions.runtime.has_image(image):
+                    self.failures.pop(name, None)
+
     async def release_network(self) -> None:
         """Release a terminal pod's resources, and record whether that succeeded."""
         self.is_released = await self._actions.release_network(self._pod)

@@ -63,6 +63,8 @@ TERMINAL_RESYNC_S = 600.0
 """Resync interval of a terminal pod. It needs no refresh, and a CI cluster keeps hundreds."""
 RESYNC_TICK_S = 10.0
 """A resync is up to this much early, so that those of several pods run together."""
+IMAGE_LOOKUP_S = 10.0
+"""How often a pod in a pull back-off looks for its image. Source: the kubelet's backOffPeriod."""
 
 log = get_logger("pod-worker")
 
@@ -229,11 +231,15 @@ class PodWorker:
         self._pending_work = self._pending_reason(plan)
         self._is_waiting = True
         self._progress.moved()
+        wait_s = self._wait_s(plan)
+        if self._steps.awaited_images():
+            wait_s = min(wait_s, IMAGE_LOOKUP_S)
         with suppress(TimeoutError):
-            async with timers.timeout(self._wait_s(plan)):
+            async with timers.timeout(wait_s):
                 await self._sync_requested.wait()
         self._pending_work = "syncing"
         self._is_waiting = False
+        await self._steps.notice_new_images()
 
     def _pending_reason(self, plan: Plan) -> str:
         """Return why the pod has not converged although there is no step to perform now."""

@@ -255,6 +255,10 @@ class ContainerRuntime(Protocol):
         """Pull the image of a container that cannot start yet, if needed. Raises StartError."""
         return
 
+    async def has_image(self, name: str) -> bool:
+        """Return whether an image is present, and needs no credentials. Raises StartError."""
+        return False
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         """Send the stop signal, then SIGKILL after `grace_s` seconds; wait for the exit."""
         ...

@@ -15,6 +15,7 @@ from pybernetes.engine.core.references import Reference, is_loaded
 from pybernetes.engine.core.references import parse as parse_reference
 from pybernetes.engine.images.docker_login import DockerLogin
 from pybernetes.formats.platforms import architecture_mismatch
+from pybernetes.machinery import diagnosed_messages
 
 from ..core.images.sources import mirrors
 from ..core.pods import forgiven
@@ -78,6 +79,10 @@ class Pulls:
             raise StartError("ErrImageNeverPull", text)
         reference = reference_of(config.image)
         emit("Pulling", f"Pulling image {quoted_image}")
+        if is_local:
+            cause = diagnosed_messages.format_local_image_ignored(config.image)
+            fix = diagnosed_messages.USE_LOCAL_IMAGE
+            emit(diagnosed_messages.LOCAL_IMAGE_IGNORED, f"{cause} {fix}.")
         self._warn_of_ignored_mirrors(reference, emit)
         started_s = asyncio.get_running_loop().time()
         logins = (*matching(reference, config.logins), *await self._node_logins(reference, emit))

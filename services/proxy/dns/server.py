@@ -18,7 +18,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.contracts.dns_names import COREDNS_CONFIG_MAPS, outside_dns_address
 from pybernetes.logs import get_logger
-from pybernetes.machinery.host_restrictions import USE_FULL
+from pybernetes.machinery.host_restrictions import USE_POD_NETWORK
 
 from ..config import Config, cluster_networks
 from ..core.answers import decide
@@ -204,7 +204,7 @@ class DnsServer:
 
     def _report_bind_error(self, error: OSError) -> None:
         if needs_root(self.port, error):  # expected in a rootless cluster on the host's network
-            log.warning("no cluster DNS: its port needs root", port=self.port, fix=USE_FULL)
+            log.warning("no cluster DNS: its port needs root", port=self.port, fix=USE_POD_NETWORK)
         else:
             log.error(
                 "cannot serve DNS, will retry",

@@ -7,13 +7,13 @@ from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
 from pybernetes.logs import get_logger
-from pybernetes.machinery.host_restrictions import USE_FULL
+from pybernetes.machinery.host_restrictions import USE_POD_NETWORK
 
 from ..core.table import Origin, Refusal, Route
 from ..relay.sockets import needs_root
 
 KUBERNETES_SERVICE: Final = "default/kubernetes"
-CLUSTER_IP_FIX: Final = f"use a port from 1024, or run `{USE_FULL}`"
+CLUSTER_IP_FIX: Final = f"use a port from 1024, or run `{USE_POD_NETWORK}`"
 HOST_IP_FIX: Final = "use a port from 1024, or a cluster that runs as root"
 """The fix for a host port or an external IP, which `up --full` does not help."""
 

@@ -268,7 +268,10 @@ def test_impossible_faults_are_refused(in_process: Cluster, pyb_factory: Cluster
     with pytest.raises(ValueError, match="from_: Invalid value"):
         nodes.isolate(FAKE, from_=[])
     assert nodes.heal() == []
-    with pyb_factory(images="never") as real, pytest.raises(ClusterError, match="full=True"):
+    with (
+        pyb_factory(images="never") as real,
+        pytest.raises(ClusterError, match="remove full=False"),
+    ):
         real.nodes.pause("node-1")
 
 

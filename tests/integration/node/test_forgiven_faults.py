@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -17,8 +18,10 @@ from pybernetes.api.core_v1 import (
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.timers import MovableClock
+from pybernetes.contracts import waits
 from pybernetes.contracts.forgiven import FORGIVEN
 from pybernetes.operations.images.loading import load_image
+from pybernetes.services.nodeagent.pods import worker
 from tests.support import pod_bench
 from tests.support.builders import pod_tree
 from tests.support.image_layers import Entry, busybox, folder, image, layer
@@ -72,6 +75,10 @@ async def test_a_loaded_image_with_the_pull_policy_always(tmp_path, strict):
                 lambda: "Error: ErrImagePull" in messages(node, "faulty", "Failed")
             )
             assert node.pod("faulty").status.phase == "Pending"
+            hint = await event(node, "faulty", "LocalImageIgnored")
+            assert hint.startswith(f'The node has image "{BOX}"')
+            assert "IfNotPresent" in hint
+            assert "another tag" in hint
         else:
             assert "Set imagePullPolicy: IfNotPresent" in await event(node, "faulty", FORGIVEN)
             assert (await node.ended("faulty")).exit_code == 0
@@ -199,6 +206,19 @@ async def test_a_pod_that_a_scheduler_has_bound_to_the_wrong_node(tmp_path):
             "tainted": "TaintToleration",
             "selective": "NodeAffinity",
         }
+
+
+async def test_a_pull_back_off_ends_when_the_image_is_loaded(tmp_path, monkeypatch):
+    monkeypatch.setattr(worker, "IMAGE_LOOKUP_S", 0.05)
+    monkeypatch.setattr(waits, "KUBERNETES", replace(waits.KUBERNETES, pull_retry_initial_s=300))
+    late = "localhost:1/late:1"
+    async with node_with_box(tmp_path) as node:
+        node.run("late", containers=box("true", image=late))
+        await node.watch_until(lambda: "Error: ErrImagePull" in messages(node, "late", "Failed"))
+        spec = ClusterSpec(tmp_path / "cluster", runtime="process")
+        archive = docker_archive(tmp_path / "late", image(busybox(), Env=["PATH=/bin"]), late)
+        await asyncio.to_thread(load_image, spec, str(archive), "")
+        assert (await node.ended("late")).exit_code == 0
 
 
 async def test_a_node_waits_for_a_kubelets_sync_and_pull_back_off(tmp_path):

@@ -109,7 +109,10 @@ def test_archives_of_every_kind_are_loaded(
     for source in (saved, packed(saved, ""), packed(saved, "gz")):
         assert command("load", cluster, source) == 0
         expected = "Loaded docker.io/team/app:1\nLoaded localhost/app:latest\n"
-        assert capsys.readouterr().out == expected
+        output = capsys.readouterr()
+        assert output.out == expected
+        [warning] = [line for line in output.err.splitlines() if "IfNotPresent" in line]
+        assert warning.startswith("Warning: the nodes have localhost/app:latest")
     oci_layout = layout(tmp_path / "layout", SAMPLE_IMAGE, "localhost/other:2")
     assert command("load", cluster, oci_layout, packed(oci_layout, "gz")) == 0
     assert (
@@ -153,7 +156,7 @@ def test_load_with_images_disabled_explains_how_to_enable_them(
     spec = ClusterSpec(tmp_path / "cluster", runtime="process", images="never")
     save(spec)
     assert command("load", spec, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app")) == 1
-    assert f"up --data-dir {spec.data_dir} --images=auto" in capsys.readouterr().err
+    assert f"up --data-dir {spec.data_dir} --images always" in capsys.readouterr().err
 
 
 @pytest.mark.docker

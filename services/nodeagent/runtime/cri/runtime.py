@@ -208,6 +208,9 @@ class CriRuntime(ContainerRuntime):
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
         await self._pulls.ensure(self._images, config, emit)
 
+    async def has_image(self, name: str) -> bool:
+        return await self._images.find_image(name) is not None
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for container in await self._client.containers(uid, name):
             if container.state != pb.CONTAINER_RUNNING:

@@ -258,6 +258,9 @@ class DockerRuntime(ContainerRuntime):
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
         await self._pulls.ensure(self._images, config, emit)
 
+    async def has_image(self, name: str) -> bool:
+        return await self._images.find_image(name) is not None
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for entry in await self._containers.list({POD: uid, NAME: name}):
             if entry["State"] not in ("running", "paused", "restarting"):

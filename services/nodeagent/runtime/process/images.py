@@ -33,6 +33,7 @@ from pybernetes.engine.images.store import DamagedImage, StoredImage, UnpackingS
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
 from pybernetes.machinery import diagnosed_messages
+from pybernetes.machinery.host_restrictions import USE_IMAGES
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -170,7 +171,7 @@ class LocalImages:
         """
         if self._mode == NEVER:
             text = f"volume {config.name}: {diagnosed_messages.NO_IMAGE_VOLUMES}"
-            raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
+            raise StartError("CreateContainerError", f"{text}; run `{USE_IMAGES}`")
         image = await self._acquire(config, locks, emit)
         return tuple(map(self.store.layer, image.layers))
 

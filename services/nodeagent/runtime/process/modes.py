@@ -36,7 +36,7 @@ def mode_of(
         return ROOT
     can_be_traced = can_trace and has_own_root
     if config.security.privileged and not (is_root() or can_be_traced):
-        # A restriction is reported first, because the error below suggests `pybernetes up --full`,
+        # A restriction is reported first, because the error below suggests other settings,
         # which would not help on such a host.
         require_namespaces("privileged", restriction)
         raise StartError("CreateContainerError", format_needs_root("privileged"))

@@ -11,7 +11,7 @@ For example, a container runs as UID 999. With real IDs, its data must belong to
 namespace. Without them, it must belong to UID 0, which the container sees as 999.
 
 Images and PVs outlive a container, and the next one may be of the other kind: after an upgrade from
-version 0.2.0, with `up --full`, when the subordinate IDs change, or when root restores the cluster
+version 0.2.0, when `--images` or the subordinate IDs change, or when root restores the cluster
 with `up --from`. `adapt_owners` then converts their files, before the container starts.
 """
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from pybernetes.engine.spec import Mode
 from pybernetes.linux.rootless_network import RootlessNetwork
-from pybernetes.machinery.host_restrictions import USE_FULL
+from pybernetes.machinery.host_restrictions import USE_FULL, USE_POD_NETWORK
 
 from ...config import Config
 from ..protocol import ContainerConfig
@@ -81,7 +81,7 @@ def limitations(
 ) -> Iterator[tuple[str, str]]:
     """Yield an event's reason and message for each setting that a container gets only in part."""
     if mode.is_rootless and sandbox.get("share_processes") and not sandbox.get("pause"):
-        text = f"Without root, shareProcessNamespace needs --full: {USE_FULL}"
+        text = f"Without root, shareProcessNamespace needs images and pod networks: {USE_FULL}"
         yield "ProcessNamespaceNotShared", text
     if config.security.privileged and (mode.is_rootless or mode.is_traced):
         text = "The node is rootless, so privileged gives no access to the host's devices or kernel"
@@ -99,8 +99,8 @@ def shared_network_warning(failure: str, files: PodFiles, container: str) -> str
     runs = files.runs(container)
     if runs and PORT_CONFLICT in _tail(runs[-1].log).lower():
         return (
-            f"{SHARED_NETWORK_WARNING}. Listen on the pod's IP only, or start the cluster with"
-            " `pybernetes up --full`"
+            f"{SHARED_NETWORK_WARNING}. Listen on the pod's IP only, or give each pod a network:"
+            f" {USE_POD_NETWORK}"
         )
     return ""
 

@@ -327,6 +327,10 @@ class ProcessRuntime(ContainerRuntime):
     async def pull(self, config: ContainerConfig, emit: EmitEvent) -> None:
         await self._images.pull_early(config, emit)
 
+    async def has_image(self, name: str) -> bool:
+        anonymous = ContainerConfig(name="", attempt=0, image=name)
+        return self._images.find_usable(anonymous) is not None
+
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for run in PodFiles(self._pods_dir / uid).runs(name):
             await stop(run, grace_s)

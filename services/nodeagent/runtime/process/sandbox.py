@@ -62,7 +62,7 @@ def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:
         return format_needs_root("hostUsers: false")
     for name in config.sysctls:
         if not (has_namespaces or user_namespace.is_inside()):
-            return f'sysctl "{name}" cannot be set without root or --full with user namespaces'
+            return f'sysctl "{name}" needs root, or a cluster with images and pod networks'
         kind = namespace_of(normalize(name))
         if not kind:
             return f'sysctl "{name}" is not in a separate kernel namespace'

@@ -9,7 +9,7 @@ from pybernetes.engine.host import user_namespace
 from pybernetes.engine.spec import PLAIN, STANDARD_PATH, Mode, Mount, Spec
 from pybernetes.engine.stopping import number_of
 from pybernetes.machinery import diagnosed_messages
-from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
+from pybernetes.machinery.host_restrictions import USE_IMAGES, format_needs_root
 
 from ...config import Config
 from ...core.node.settings import Settings
@@ -107,7 +107,7 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
             "CreateContainerError",
             "this node runs containers on the host's file system,"
             f" so {diagnosed_messages.NO_IMAGE_COMMAND}:"
-            f" set `command` of container {config.name}, or use images: {USE_FULL}",
+            f" set `command` of container {config.name}, or use images: {USE_IMAGES}",
         )
     is_other_host_user = not spec.mode.has_mounts and config.user not in (None, os.getuid())
     home = "/" if is_other_host_user else os.environ.get("HOME", "/")

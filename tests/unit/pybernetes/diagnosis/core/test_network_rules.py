@@ -109,7 +109,7 @@ def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     scene.snapshot.listeners = {"shop/web": denied, "shop/kubernetes": denied}
     (finding,) = scene.everything()
     assert brief([finding]) == ["error FailedListen Service/web"]
-    assert "pybernetes up --full" in finding.steps[-1]
+    assert "pybernetes up --rootless-network isolated" in finding.steps[-1]
     scene.snapshot.listeners = {"shop/web": [*denied, ListenerReport("", ":30080", 1, 1)]}
     assert scene.everything() == []
     [finding] = scene.explain(scene.service("web"))

@@ -3,6 +3,11 @@
 import pytest
 
 from pybernetes.diagnosis.core.findings import LogRequest
+from pybernetes.machinery.diagnosed_messages import (
+    LOCAL_IMAGE_IGNORED,
+    USE_LOCAL_IMAGE,
+    format_local_image_ignored,
+)
 from pybernetes.machinery.host_restrictions import APPARMOR, Restriction, format_waiting
 from tests.support.scenes import Scene, ago, brief, condition, crashing, exited, running, waiting
 
@@ -107,6 +112,26 @@ def test_the_mirrors_that_failed_are_named():
     scene.pod("web", {"state": waiting("ErrImagePull", message)})
     [finding] = scene.everything()
     assert finding.next == "Check the mirror a:5000 and b/v2/hub, and its login."
+
+
+def test_an_image_whose_registry_cannot_be_reached_can_be_built_or_loaded():
+    scene = Scene()
+    message = "docker.io: Cannot connect to host registry-1.docker.io:443"
+    scene.pod("web", {"state": waiting("ErrImagePull", message)})
+    [finding] = scene.everything()
+    assert finding.summary.endswith("its registry cannot be reached.")
+    commands = [step.rpartition(": ")[2] for step in finding.steps[:2]]
+    assert commands == ["pybernetes build -t web:1 .", "pybernetes load web:1"]
+
+
+@pytest.mark.parametrize(("image", "is_current"), [("web:1", True), ("web:0", False)])
+def test_a_failed_pull_of_an_image_that_the_node_has_names_both_fixes(image, is_current):
+    scene = Scene()
+    pod = scene.pod("web", {"state": waiting("ErrImagePull", "404")})
+    scene.event(pod, LOCAL_IMAGE_IGNORED, format_local_image_ignored(image))
+    [finding] = scene.everything()
+    assert finding.summary.endswith("which its node has.") == is_current
+    assert (USE_LOCAL_IMAGE in finding.next) == is_current
 
 
 @pytest.mark.parametrize("reported", [APPARMOR, APPARMOR._replace(fix="sudo reboot")])

@@ -3,7 +3,7 @@
 import pytest
 
 from pybernetes.cluster.hints import with_flag
-from pybernetes.machinery.host_restrictions import NO_DELEGATION, USE_FULL
+from pybernetes.machinery.host_restrictions import NO_DELEGATION, USE_IMAGES
 from pybernetes.operations.doctor.pasting import with_kubectl, with_program
 from tests.support.local_cluster import PYBERNETES
 
@@ -11,9 +11,9 @@ from tests.support.local_cluster import PYBERNETES
 def test_a_program_that_is_not_on_the_path_is_named_in_full(monkeypatch):
     monkeypatch.delenv("SUDO_USER", raising=False)
     monkeypatch.setenv("PATH", str(PYBERNETES.parent))
-    assert with_program(USE_FULL) == USE_FULL
+    assert with_program(USE_IMAGES) == USE_IMAGES
     monkeypatch.setenv("PATH", "")
-    assert with_program(USE_FULL) == f"{PYBERNETES} down && {PYBERNETES} up --full"
+    assert with_program(USE_IMAGES) == f"{PYBERNETES} down && {PYBERNETES} up --images always"
     fix = with_flag(NO_DELEGATION.fix, "--data-dir /rootless")
     assert with_program(fix) == f"sudo {PYBERNETES} up --name root"
 
@@ -21,7 +21,10 @@ def test_a_program_that_is_not_on_the_path_is_named_in_full(monkeypatch):
 @pytest.mark.needs("root")
 def test_sudo_is_repeated(monkeypatch):
     monkeypatch.setenv("SUDO_USER", "dev")
-    assert with_program(USE_FULL) == f"sudo {PYBERNETES} down && sudo {PYBERNETES} up --full"
+    assert (
+        with_program(USE_IMAGES)
+        == f"sudo {PYBERNETES} down && sudo {PYBERNETES} up --images always"
+    )
 
 
 def test_names_that_contain_kubectl_are_left_alone():

@@ -58,10 +58,10 @@ async def test_low_ports_are_one_warning_and_an_event_for_the_users_services(ben
     bench.fail("web", 80, errno.EACCES)
     [line] = capsys.readouterr().err.splitlines()
     assert "level=warning" in line
-    assert "up --full" in line
+    assert "up --rootless-network isolated" in line
     assert await bench.events() == {
         "web": "cannot listen on 127.96.0.2:80: Permission denied. Fix: use a port from 1024,"
-        " or run `pybernetes down && pybernetes up --full`"
+        " or run `pybernetes down && pybernetes up --rootless-network isolated`"
     }
 
 

@@ -31,4 +31,4 @@ def test_explicit_host_network_sharing_warns_only_on_a_port_conflict(tmp_path: P
     (run := files.run("web", 0)).path.mkdir(parents=True)
     assert shared_network_warning("", files, "web") == ""
     run.log.write_text("listening\n" * 1000 + "OSError: [Errno 98] Address already in use\n")
-    assert "up --full" in shared_network_warning("", files, "web")
+    assert "up --rootless-network isolated" in shared_network_warning("", files, "web")
