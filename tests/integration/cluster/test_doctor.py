@@ -188,11 +188,11 @@ def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
         as_user(f"kubectl run {name} --image=app --restart=Never --command -- sh -c '{script}'")
     as_user("kubectl wait pods --all --for=jsonpath={.status.phase}=Failed --timeout=100s")
     why = {name: as_user(f"pybernetes why pod/{name}").stdout for name in scripts}
-    assert [name for name in scripts if "up --full" in why[name]] == ["dns", "files"]
+    assert [name for name in scripts if "up --images always" in why[name]] == ["dns", "files"]
     assert 'on the host\'s files, not on image "app"' in why["files"]
     found = checks(as_user("pybernetes doctor --json"))
     assert (found["service"]["status"], found["dns"]["status"]) == ("ok", "warning")
-    assert found["dns"]["fix"].endswith("pybernetes up --full")
+    assert found["dns"]["fix"].endswith("up --images always --rootless-network isolated")
     assert (found["connect"]["status"], found["connect"]["fix"]) == ("warning", found["dns"]["fix"])
 
 
