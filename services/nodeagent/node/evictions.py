@@ -235,6 +235,7 @@ class Evictions:
                 decision.message,
                 grace_s=decision.grace_s,
                 is_disruption=decision.is_disruption,
+                may_succeed=True,
             )
         )
 

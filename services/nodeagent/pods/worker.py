@@ -177,7 +177,7 @@ class PodWorker:
         self.update(msgspec.structs.replace(self._pod, metadata=meta))
 
     def fail(self, failure: PodFailure) -> None:
-        """Terminate the pod and mark it Failed, as for an eviction."""
+        """Terminate the pod for a pod-level failure, such as an eviction."""
         self._pod_failure = failure
         self._sync_requested.set()
         self._interrupt()

@@ -68,4 +68,4 @@ def groups(grace_periods: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
 def pod_failure(seconds: int) -> PodFailure:
     """Return the failure that is reported for a pod terminated by node shutdown."""
     text = "Pod was terminated in response to imminent node shutdown."
-    return PodFailure("Terminated", text, seconds, is_disruption=True)
+    return PodFailure("Terminated", text, seconds, is_disruption=True, may_succeed=True)

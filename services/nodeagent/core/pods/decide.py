@@ -39,7 +39,14 @@ from .plan import (
 from .resize import resize
 from .restarts import PULL_FAILED, Backoff, Reset, Waiting, reset_of, should_restart
 from .status import start_time
-from .stop_order import DEADLINE_EXCEEDED, probe_grace_s, spec_grace_s, stop_steps, terminate
+from .stop_order import (
+    DEADLINE_EXCEEDED,
+    final_phase,
+    probe_grace_s,
+    spec_grace_s,
+    stop_steps,
+    terminate,
+)
 
 RESIZE_RETRY = timedelta(seconds=30)
 """Retry interval for a deferred resize, which is also retried when a pod is removed."""
@@ -92,7 +99,9 @@ def _plan_pod(inputs: Inputs) -> Plan:
 
 
 def _plan_failure(inputs: Inputs, failure: PodFailure) -> Plan:
-    return replace(terminate(inputs, "Failed"), terminal="Failed", ending=failure)
+    has_stopped = not inputs.observed.running()
+    phase = final_phase(inputs) if failure.may_succeed and has_stopped else "Failed"
+    return replace(terminate(inputs, phase), terminal=phase, ending=failure)
 
 
 def _deadline(inputs: Inputs) -> datetime | None:
@@ -108,8 +117,8 @@ def _plan_live_pod(inputs: Inputs) -> Plan:
     """Plan the next steps for a pod that is not terminating."""
     observed = inputs.observed
     reset = reset_of(inputs.pod, inputs.observed)
-    if final_phase := _terminal_phase(inputs, reset):
-        return _plan_finish(inputs, final_phase)
+    if phase := _terminal_phase(inputs, reset):
+        return _plan_finish(inputs, phase)
     if observed.sandbox is None:
         if observed.runs and not _may_start_over(inputs, reset):
             return _plan_failure(inputs, SANDBOX_LOST)

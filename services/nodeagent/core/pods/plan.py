@@ -92,6 +92,8 @@ class PodFailure:
     """Upper bound on the grace period; None uses the pod's own."""
     is_disruption: bool = False
     """The node caused the failure, so the pod gets the DisruptionTarget condition."""
+    may_succeed: bool = False
+    """The pod is Succeeded after all, if its containers exit with 0 on their stop signal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,9 +75,9 @@ def status(report: Report) -> PodStatus:
         or report.resize.changes  # containers have yet to get their new resources
         or report.resize.error  # the pod's own cgroup could not be updated
     )
-    # Without an ending, the last reason and message stay for as long as the phase does.
+    # Without a failure, the last reason and message stay for as long as the phase does.
     last_cause = pod.status if phase == pod.status.phase else PodStatus()
-    cause = plan.ending or last_cause
+    cause = plan.ending if plan.ending and phase != "Succeeded" else last_cause
     return PodStatus(
         observed_generation=pod.metadata.generation,
         phase=phase,

@@ -57,8 +57,8 @@ def terminate(inputs: Inputs, terminal: str) -> Plan:
         has_network = inputs.observed.sandbox is not None
         return Plan((ReleaseNetwork(),) if has_network else (), terminal=terminal)
     if inputs.observed.sandbox is not None:
-        return Plan((RemoveSandbox(),), terminal=_final_phase(inputs))
-    return Plan(finished=True, terminal=_final_phase(inputs))
+        return Plan((RemoveSandbox(),), terminal=final_phase(inputs))
+    return Plan(finished=True, terminal=final_phase(inputs))
 
 
 def stop_steps(
@@ -92,8 +92,8 @@ def stop_steps(
     return tuple(steps)
 
 
-def _final_phase(inputs: Inputs) -> str:
-    """Return a deleted pod's terminal phase: Succeeded only if all containers exited with 0.
+def final_phase(inputs: Inputs) -> str:
+    """Return a stopped pod's terminal phase: Succeeded only if all containers exited with 0.
 
     Controllers that replace only terminal pods wait for this phase.
     """

@@ -8,11 +8,13 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import (
     CreateSandbox,
     Inputs,
+    PodFailure,
     ReleaseNetwork,
     RemoveSandbox,
     StartContainer,
@@ -20,6 +22,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
 )
 from pybernetes.services.nodeagent.core.pods.probes import Health, Kind
 from pybernetes.services.nodeagent.core.pods.restarts import Backoff, Waiting, next_failure
+from pybernetes.services.nodeagent.core.pods.status import status as status_of
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from tests.support.builders import pod_tree
 
@@ -280,6 +283,25 @@ def test_pod_fails_after_active_deadline_seconds() -> None:
     assert decide(inputs_of(subject, run())).recheck_at == NOW + timedelta(seconds=1)
     final = decide(inputs_of(subject, run(), now=NOW + timedelta(seconds=1)))
     assert (final.terminal, final.ending) == ("Failed", DEADLINE_EXCEEDED)
+
+
+EVICTED = PodFailure("Evicted", "no room", may_succeed=True)
+
+
+@pytest.mark.parametrize(
+    ("ending", "code", "expected"),
+    [
+        (EVICTED, 0, ("Succeeded", "")),
+        (EVICTED, 143, ("Failed", "Evicted")),
+        (DEADLINE_EXCEEDED, 0, ("Failed", "DeadlineExceeded")),
+    ],
+)
+def test_only_an_evicted_pod_succeeds_if_it_exits_with_0(
+    ending: PodFailure, code: int, expected: tuple[str, str]
+) -> None:
+    inputs = inputs_of(pod(phase="Running"), run(code=code), ending=ending)
+    reported = status_of(Report(inputs, decide(inputs), "10.0.0.1"))
+    assert (reported.phase, reported.reason) == expected
 
 
 def test_the_active_deadline_is_scheduled_before_the_first_status_is_written() -> None:
