@@ -118,8 +118,8 @@ def test_a_pod_sees_the_owners_of_a_loaded_image_and_of_one_that_is_built_on_it(
     if request.node.callspec.params["project"] != "root":
         create(data_dir, project.user.networks)
     up = ["up", "--runtime=process", f"--owner={os.getpid()}"]
-    if is_full:
-        up.append("--full")
+    if not is_full:
+        up.append("--images=auto")
     setting = "PYBERNETES_IMAGE_STORE=" + ("private" if store == "private" else "")
     for command in (up, ("images",)):  # the first to use images chooses the store
         run(*project.prefix, setting, PYBERNETES, *command)
@@ -134,7 +134,7 @@ def test_a_pod_sees_the_owners_of_a_loaded_image_and_of_one_that_is_built_on_it(
         cluster.kubectl("run", name, f"--image={name}:dev", "--restart=Never")
         succeeded = "--for=jsonpath={.status.phase}=Succeeded"
         cluster.kubectl("wait", f"pod/{name}", succeeded, "--timeout=90s")
-        shown = SHOWN if is_full else "b.txt\n"  # without --full, a pod has only one user
+        shown = SHOWN if is_full else "b.txt\n"  # with --images=auto, a pod has only one user
         assert cluster.kubectl("logs", name).endswith(shown + message)
     project.write("FROM next:dev")
     project.build()
@@ -375,7 +375,7 @@ def test_load_the_event_and_why_name_the_architecture_of_a_foreign_image(project
     files = layer(Entry("program", bytes(program), mode=0o755))
     project.archive.write_bytes(archive("shop:dev", files, architecture="s390x", Cmd=["/program"]))
     mismatch = f"is for s390x, but this machine is {ARCHITECTURE}"
-    project.run("up", "--runtime=process", "--full", f"--owner={os.getpid()}")
+    project.run("up", "--runtime=process", f"--owner={os.getpid()}")
     assert f"Warning: {SHOP} {mismatch}" in project.run("load", project.archive)
 
     cluster = LocalCluster(project.user.home / "data")

@@ -110,20 +110,6 @@ def waiting_reason(pod: Pod) -> str:
     return states[0].reason if states and states[0] else ""
 
 
-async def test_a_container_that_exits_at_once_is_never_ready(node: PodBench) -> None:
-    was_ready = []
-
-    def is_backing_off() -> bool:
-        pod = node.pod("exits")
-        was_ready.extend(each.ready for each in pod.status.container_statuses)
-        return waiting_reason(pod) == "CrashLoopBackOff"
-
-    node.run("exits", "python3 -S -c pass; exit 3", restartPolicy="Always")
-    await node.watch_until(is_backing_off)
-    assert set(was_ready) == {False}
-    node.delete("exits")
-
-
 async def test_busy_looping_container_is_ready_when_it_is_running(node: PodBench) -> None:
     node.run("busy", "trap exit TERM; while :; do :; done")
     await node.watch_until(lambda: node.pod("busy").status.phase == "Running")

@@ -1,4 +1,4 @@
-"""hostPath volumes that a rootless --full cluster can or cannot create on the host."""
+"""hostPath volumes that a rootless cluster can or cannot create on the host."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Generated pods see and may do the same on a rootless --full cluster as on a root cluster.
+"""Generated pods see and may do the same on a rootless cluster as on a root cluster.
 
 Set ROOTLESS_SEEDS=0-200 for more pods.
 """

@@ -1,4 +1,4 @@
-"""The user IDs of a rootless --full cluster at their limits, after faults, and as they change."""
+"""The user IDs of a rootless cluster at their limits, after faults, and as they change."""
 
 import ipaddress
 import os
@@ -211,7 +211,7 @@ def test_memory_volumes_outlive_the_agent_and_pods_restart_with_the_network(
 @pytest.mark.invariant
 @pytest.mark.needs("kubectl")
 def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: Clusters) -> None:
-    """Without --full, a cluster stores them as versions up to 0.2.0 did."""
+    """With --images=auto, a cluster stores them as versions up to 0.2.0 did."""
     check = "mkdir -p /v/db; [ -O /v/db ]; chmod 700 /v/db; touch /srv/app/a; [ -O /srv/app ]"
     claim = {"persistentVolumeClaim": {"claimName": "data"}}
 
@@ -220,7 +220,7 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
 
     switches = pod("switches", "su app -c 'touch /srv/app/a'", securityContext={"runAsUser": 0})
     with rootless_user() as user:
-        with started(user, pyb_factory, "--runtime=process") as pyb:
+        with started(user, pyb_factory, "--runtime=process", "--images=auto") as pyb:
             user.load(app_image())
             pyb.apply(CLAIM)
             assert append(pyb, "one") == ["one"]
