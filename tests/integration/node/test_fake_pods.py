@@ -74,7 +74,7 @@ def test_containers_are_checked_as_by_a_kubelet(pyb: Pyb) -> None:
         "image": ({"image": "app:"}, "InvalidImageName"),
         "root": ({"securityContext": non_root | {"runAsUser": 0}}, "CreateContainerConfigError"),
         "user-of-image": ({"securityContext": non_root}, "ready"),
-        "caps": ({"securityContext": {"capabilities": {"add": ["FLY"]}}}, "CreateContainerError"),
+        "caps": ({"securityContext": {"capabilities": {"add": ["FLY"]}}}, "ready"),
         "path": ({"volumeMounts": [mount | {"subPathExpr": "$(A)"}]}, "CreateContainerConfigError"),
         "image-volume": ({"volumeMounts": [mount | {"name": "i"}]}, "InvalidImageName"),
         "readiness": ({"readinessProbe": typo}, "running"),

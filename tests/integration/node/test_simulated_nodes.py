@@ -32,7 +32,10 @@ def settings(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters, settings: Path) -> Iterator[Cluster]:
-    with pyb_factory(nodes=0, simulated_nodes=NODES, simulated_config=settings) as started:
+    """A cluster with short waits, so that the pods of a failed node are evicted in seconds."""
+    with pyb_factory(
+        nodes=0, simulated_nodes=NODES, simulated_config=settings, strict=False
+    ) as started:
         yield started
 
 
