@@ -7,7 +7,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from examples.demo_image import ENV, add_python
+from examples.demo_image import ENV as ENV
+from examples.demo_image import add_python
 from pybernetes.operations.faults import service_faults
 
 from .image_layers import archive

@@ -56,10 +56,13 @@ class Compiler:
             self.nodes = Nodes(nodes, machine, self.networks.services, self.networks.gateway_ip)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)
+        # Pods know the host by its gateway address. A rootless one leads to the host's loopback.
+        has_gateway = self.networks.gateway_ip and not self.networks.is_rootless
+        host_ips = [*machine, self.networks.gateway_ip] if has_gateway else machine
         rank = (Rank.HOST_PORT, "")
         requests = (
             route if isinstance(route, Refusal) else Request(rank, route)
-            for route in host_ports.routes(claims, machine)
+            for route in host_ports.routes(claims, host_ips)
         )
         owner = rank  # all host ports share one owner, and the rank doubles as its key
         self.table.put(owner, requests)

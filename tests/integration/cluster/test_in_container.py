@@ -100,9 +100,8 @@ def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, t
         "resources": {"limits": {"memory": "1Gi"}},
     }
     mounts = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
-    output = pybernetes(
-        "up", "--runtime=process", f"--api-port={free_port()}", f"--owner={os.getpid()}"
-    )
+    on_host = ("--runtime=process", "--images=auto", "--rootless-network=host")
+    output = pybernetes("up", *on_host, f"--api-port={free_port()}", f"--owner={os.getpid()}")
     try:
         assert f"{UNPRIVILEGED_CONTAINER}\n{WITHOUT_PRIVILEGES}" in output
         assert "app:1" in pybernetes("load", docker_archive(tmp_path / "app", app_image, "app:1"))

@@ -263,9 +263,9 @@ def check_second_cluster(host):
     failed = host.attempt("up", "--in-docker", "--base-image=base", *arguments)
     assert f"--simulated-config: {config}" in failed.stderr
     config.write_text("{}\n")
-    host.create(*arguments, "--strict")
-    assert (host.status()["strict"], host.status("--name=two")["strict"]) == (False, True)
-    assert "running with --strict" in host.attempt("up", "--name=two", "--no-strict").stderr
+    host.create(*arguments, "--no-strict")
+    assert (host.status()["strict"], host.status("--name=two")["strict"]) == (True, False)
+    assert "running with --no-strict" in host.attempt("up", "--name=two", "--strict").stderr
     clusters = [
         (each["name"], each["state"], each["api"])
         for each in json.loads(host.run("list", "--json"))
