@@ -255,14 +255,14 @@ def test_the_api_server_reaches_a_pod(rootless: Rootless) -> None:
     assert rootless.pyb.kubectl("get", "--raw", path) == "b"
 
 
-@pytest.mark.parametrize("address", ["node", "host.k3d.internal.", "127.1.2.3"])
+@pytest.mark.parametrize("address", ["gateway", "host.k3d.internal.", "127.1.2.3"])
 def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address: str) -> None:
     if "cannot reach nodes" in (rootless.spec.logs / "proxy.log").read_text():
         pytest.skip("this kernel has no NAT in nftables")
-    host = address if address[0].isdigit() else rootless.spec.node_ip(1)
+    host = address if address[0].isdigit() else rootless.spec.gateway_ip
     with socket.create_server((host, 0)) as server, ThreadPoolExecutor() as threads:
         server.settimeout(WAIT_S)
-        target = host if address == "node" else address, server.getsockname()[1]
+        target = host if address == "gateway" else address, server.getsockname()[1]
         program = f"import socket; print(socket.create_connection({target}).recv(9))"
         output = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
         with server.accept()[0] as client:
