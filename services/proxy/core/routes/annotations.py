@@ -27,7 +27,7 @@ _GROUP_REFERENCES_MAX: Final = 16
 """How many references to regex groups, such as `$1`, a rewrite-target may have."""
 NO_LIMITS: Final = Rule(owner="")
 NGINX_LIMITS: Final = Rule(owner="", body_bytes_max=1 << 20, read_timeout_s=60, send_timeout_s=60)
-"""Source: ingress-nginx, docs/user-guide/nginx-configuration/configmap.md."""
+"""Source: the defaults of the ConfigMap in ingress-nginx's user guide."""
 _TRAEFIK: Final = "traefik.ingress.kubernetes.io/router."
 
 

@@ -295,10 +295,14 @@ async def test_unresponsive_backend_causes_a_504(lab: Lab, timeout: str) -> None
 
 
 async def test_backend_that_stops_reading_causes_a_504(lab: Lab) -> None:
+    warnings = []
+    lab.server.on_warning(warnings.append)
     lab.serve(rule(send_timeout_s=0.05))
     await lab.backend()
     client = await lab.client(POST + b"Content-Length: %d\r\n\r\n" % (1 << 40) + MEGABYTE * 32)
     assert await client.status() == 504
+    (warning,) = warnings
+    assert warning.message.endswith("/proxy-send-timeout.")
 
 
 async def test_slow_and_idle_clients_are_disconnected() -> None:

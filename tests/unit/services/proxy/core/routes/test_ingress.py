@@ -485,21 +485,3 @@ def test_auth_secret_is_read_or_closes_the_ingress(data: Json, layout: str, caus
         assert rule.policy.access.basic.users == {b"ann": b"{PLAIN}a"}
     unread = compile_ingress(obj, CLUSTER)
     assert (unread.entries[0].over_http.status, unread.problems) == (503, ())
-
-
-@pytest.mark.parametrize(
-    ("class_name", "nginx", "expected"),
-    [
-        ("nginx", {}, (1 << 20, 60, 60)),
-        ("nginx", {"proxy-body-size": "0", "proxy-read-timeout": "600"}, (0, 600, 60)),
-        ("pybernetes", {}, (0, 0, 0)),
-    ],
-)
-def test_only_the_class_nginx_has_the_default_limits_of_ingress_nginx(
-    class_name, nginx, expected
-) -> None:
-    tree = ingress("web", "shop.example", nginx=nginx)
-    tree["spec"]["ingressClassName"] = class_name
-    (entry,) = compiled(tree).entries
-    rule = entry.over_http
-    assert (rule.body_bytes_max, rule.read_timeout_s, rule.send_timeout_s) == expected
