@@ -44,7 +44,7 @@ nav:
   - Tutorial: tutorial.md
   - User guide:
       - Setting up: [installation.md, rootless.md, unprivileged.md, in-docker.md, macos.md, troubleshooting.md, console.md]
-      - Testing: [strict.md, testing.md, node-faults.md, chaos.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, failover-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
+      - Testing: [testing.md, node-faults.md, chaos.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, failover-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
       - Applications: [development-loop.md, build.md, workloads.md, automatic-rollback.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
       - Networking: [networking.md, ingress.md, network-policy.md]
       - Operations: [operations.md, upgrading.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]

@@ -1,4 +1,4 @@
-"""The network namespaces of a strict cluster's nodes, as the node agents and the proxy share them.
+"""The network namespaces of a cluster's nodes, as the node agents and the proxy share them.
 
 Such a *node network* is a port of the pod bridge, has the node's InternalIP, and routes the node's
 pods. The host has only the *gateway* address on that bridge. An agent creates its node's network.

@@ -106,7 +106,7 @@ class EventReader:
         proxy = ProgressStub(self._proxy)
         with suppress(grpc.aio.AioRpcError):  # the test has killed or paused the proxy
             progress = await proxy.Wait(WaitRequest(timeout_ms=0), timeout=PROXY_RESPONSE_S)
-            # Other pending work, such as a strict proxy's next sync, must not slow down each test.
+            # Other pending work, such as the proxy's next sync, must not slow down each test.
             if any(work.startswith(PROGRESS_PREFIX) for work in progress.left):
                 request = WaitRequest(timeout_ms=PROXY_WAIT_MS, ignore_blocked=True)
                 await proxy.Wait(request, timeout=PROXY_WAIT_MS / 1000 + PROXY_RESPONSE_S)

@@ -15,7 +15,7 @@ from ..relay.sockets import needs_root
 KUBERNETES_SERVICE: Final = "default/kubernetes"
 CLUSTER_IP_FIX: Final = f"use a port from 1024, or run `{USE_POD_NETWORK}`"
 HOST_IP_FIX: Final = "use a port from 1024, or a cluster that runs as root"
-"""The fix for a host port or an external IP, which `up --full` does not help."""
+"""The fix for a host port or an external IP, for which a pod network does not help."""
 
 log = get_logger("warnings")
 

@@ -1,4 +1,4 @@
-"""Creates and removes the network namespace of a strict cluster's node.
+"""Creates and removes the network namespace of a node.
 
 `pybernetes.linux.node_networks` describes these networks. One is connected like a pod's, routes
 the node's pods, and outlives the agent. Everything here blocks for milliseconds; the runtime calls
