@@ -54,7 +54,7 @@ def validate(spec: ClusterSpec) -> None:
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(
             f"--runtime {spec.runtime} without root cannot give pods their own networks; use"
-            " --runtime process, or run as root"
+            " --runtime process or `pybernetes up --in-docker`, or run as root"
         )
 
 

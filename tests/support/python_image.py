@@ -11,7 +11,7 @@ from examples.demo_image import ENV as ENV
 from examples.demo_image import add_python
 from pybernetes.operations.faults import service_faults
 
-from .image_layers import archive
+from .image_layers import APPLETS, archive
 
 IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
@@ -56,7 +56,7 @@ def python_layer() -> bytes:
         links = {"python3": "/usr/local/bin/python3"}
         if busybox := shutil.which("busybox"):  # the quick tests need no shell
             tar.add(Path(busybox).resolve(), "bin/busybox")
-            links |= {"sh": "busybox", "tar": "busybox", "true": "busybox"}
+            links |= dict.fromkeys((*APPLETS, "tar", "false"), "busybox")
         for name, target in links.items():
             link = tarfile.TarInfo(f"bin/{name}")
             link.type = tarfile.SYMTYPE

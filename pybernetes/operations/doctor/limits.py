@@ -14,6 +14,7 @@ from pybernetes.machinery.host_restrictions import (
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
     RESTART,
+    USE_POD_NETWORK,
     USE_ROOT,
     Restriction,
 )
@@ -30,9 +31,7 @@ NO_LIMITS: Final = "CPU and memory limits are not enforced"
 HOST_NETWORK_EFFECT: Final = (
     "pods have no cluster DNS or NetworkPolicies, and other machines can reach their ports"
 )
-ON_HOST_NETWORK: Final = Restriction(
-    "pods share the host's network", f"{RESTART} --rootless-network isolated"
-)
+ON_HOST_NETWORK: Final = Restriction("pods share the host's network", USE_POD_NETWORK)
 
 
 def limits(spec: ClusterSpec) -> list[str]:

@@ -175,15 +175,16 @@ def test_rootless_quick_start_pulls_an_image_and_serves_http(as_user):
 
 
 @pytest.mark.needs("root", "setpriv", "kubectl")
-def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
+def test_the_defaults_are_suggested_only_for_failures_that_they_would_fix(as_user):
     scripts = {
         "dns": "echo could not resolve host: db; exit 1",
         "files": "/app/server",
         "bug": "echo division by zero; exit 1",
     }
-    output = as_user("DOCKER_HOST=unix:///nowhere pybernetes up").stdout
+    up = "pybernetes up --images auto --rootless-network host"
+    output = as_user(f"DOCKER_HOST=unix:///nowhere {up}").stdout
     assert "Runtime: process (cannot use the Docker engine at unix:///nowhere" in output
-    assert "--full" in output
+    assert "up --rootless-network isolated" in output
     for name, script in scripts.items():
         as_user(f"kubectl run {name} --image=app --restart=Never --command -- sh -c '{script}'")
     as_user("kubectl wait pods --all --for=jsonpath={.status.phase}=Failed --timeout=100s")
@@ -192,7 +193,7 @@ def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
     assert 'on the host\'s files, not on image "app"' in why["files"]
     found = checks(as_user("pybernetes doctor --json"))
     assert (found["service"]["status"], found["dns"]["status"]) == ("ok", "warning")
-    assert found["dns"]["fix"].endswith("up --images always --rootless-network isolated")
+    assert found["dns"]["fix"].endswith("up --rootless-network isolated")
     assert (found["connect"]["status"], found["connect"]["fix"]) == ("warning", found["dns"]["fix"])
 
 
@@ -216,7 +217,7 @@ def test_advice_for_a_named_cluster_works_when_pasted(as_user):
     with as_user.machine.network(), ImageRegistry() as registry:
         registry.add("web:1", web)
         try:
-            shell("pybernetes up --name a --runtime process --images never")
+            shell("pybernetes up --name a --images never --rootless-network host")
             shell(f"kill -STOP $(xargs <{data}/run/lock)")
             before = doctor()
             shell(before["cluster"]["fix"])
@@ -227,8 +228,8 @@ def test_advice_for_a_named_cluster_works_when_pasted(as_user):
                 f" --overrides='{spec}'"
             )
             command = until(lambda: advice().get("CreateContainerError")).partition(": ")[2]
-            assert before["dns"]["fix"] == command
             shell(command)
+            shell(before["dns"]["fix"])
             until(advice, {})
             assert doctor()["dns"]["status"] == "ok"
         finally:
