@@ -7,18 +7,22 @@ work: it forks, which is not safe in a process that has threads.
 
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 from pybernetes import own_process
-from pybernetes.cluster.spec import ClusterError
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.faults import service_faults
-
-if TYPE_CHECKING:
-    from .pyb import Cluster
 
 COPY_PROGRAM = own_process.command("pybernetes.operations.images.copy")
 LOADED_PREFIX = "Loaded "
 """What `pybernetes load` prints before the name of each image."""
+
+
+class _Cluster(Protocol):
+    kubeconfig: Path
+    spec: ClusterSpec | None
+    container: str
+    is_closed: bool
 
 
 class _Build(NamedTuple):
@@ -31,12 +35,12 @@ class RunImages:
 
     def __init__(self) -> None:
         self._lock = Lock()
-        self._clusters: list[Cluster] = []
+        self._clusters: list[_Cluster] = []
         self._last_build_by_tag: dict[str, _Build] = {}
         self._store_by_name: dict[str, Path] = {}
         """The image store of the cluster that got each image first."""
 
-    def build(self, cluster: "Cluster", tag: str, arguments: tuple[str, ...]) -> None:
+    def build(self, cluster: _Cluster, tag: str, arguments: tuple[str, ...]) -> None:
         """Run `pybernetes build`, unless the tag's last build had the same arguments."""
         with self._lock:
             last_build = self._last_build_by_tag.get(tag)
@@ -52,14 +56,14 @@ class RunImages:
             self._share([tag], origin=cluster)
             self._last_build_by_tag[tag] = _Build(arguments)
 
-    def load(self, cluster: "Cluster", source: str) -> None:
+    def load(self, cluster: _Cluster, source: str) -> None:
         """Run `pybernetes load`."""
         with self._lock:
             output = service_faults.run("load", _flag_for(cluster), "--", source)
             lines = [line for line in output.splitlines() if line.startswith(LOADED_PREFIX)]
             self._share([line.removeprefix(LOADED_PREFIX) for line in lines], origin=cluster)
 
-    def give_all_to(self, cluster: "Cluster") -> None:
+    def give_all_to(self, cluster: _Cluster) -> None:
         """Give a new cluster the run's images: those so far, and all later ones."""
         if not takes_images(cluster):
             return
@@ -72,7 +76,7 @@ class RunImages:
         """Return whether later clusters need an image of this image store."""
         return store in self._store_by_name.values()
 
-    def _share(self, names: list[str], *, origin: "Cluster") -> None:
+    def _share(self, names: list[str], *, origin: _Cluster) -> None:
         store = origin.spec.image_store if origin.spec else origin.kubeconfig.parent / "images"
         self._clusters = [cluster for cluster in self._clusters if not cluster.is_closed]
         others = [cluster for cluster in self._clusters if cluster is not origin]
@@ -83,7 +87,7 @@ class RunImages:
                 _copy(name, store, target=cluster)
 
 
-def takes_images(cluster: "Cluster") -> bool:
+def takes_images(cluster: _Cluster) -> bool:
     """Return whether a cluster's nodes run images, and this machine can give them some."""
     if (spec := cluster.spec) is None:
         return bool(cluster.container)
@@ -91,12 +95,12 @@ def takes_images(cluster: "Cluster") -> bool:
     return spec.runtime != "fake" and not is_on_host_files
 
 
-def _copy(name: str, store: Path, *, target: "Cluster") -> None:
+def _copy(name: str, store: Path, *, target: _Cluster) -> None:
     if target.spec is None:  # only `load` reaches a cluster in Docker
         service_faults.run("load", _flag_for(target), "--", name)
     else:
         service_faults.run(str(store), name, str(target.kubeconfig.parent), command=COPY_PROGRAM)
 
 
-def _flag_for(cluster: "Cluster") -> str:
+def _flag_for(cluster: _Cluster) -> str:
     return f"--data-dir={cluster.kubeconfig.parent}"
