@@ -235,7 +235,7 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
             pyb.kubectl("delete", "pod", "switches")
             output(pyb, switches)
             assert append(pyb, "three") == ["one", "two", "three"]
-        with started(user, pyb_factory, "--rootless-network=host") as pyb:
+        with started(user, pyb_factory, "--images=auto") as pyb:
             assert append(pyb, "four") == ["one", "two", "three", "four"]
 
 
