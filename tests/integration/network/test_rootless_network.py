@@ -308,6 +308,7 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
         CLOSED.replace("{podSelector: {}}", "{podSelector: {}, ingress: [{ports: [{port: 80}]}]}")
     )
     assert reached() == [*targets]
+    pyb.delete("networkpolicy", "closed")  # it would drop the datagrams of later tests
 
 
 @pytest.mark.invariant
