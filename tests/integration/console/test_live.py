@@ -23,7 +23,7 @@ RBAC = "rbac.authorization.k8s.io"
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory.in_processes(nodes=0, simulated_nodes=NODES) as up:
+    with pyb_factory.in_processes(nodes=0, simulated_nodes=NODES, strict=False) as up:
         yield up
 
 
