@@ -21,8 +21,16 @@ from .entry import Entry
 from .session import Session
 from .verdicts import DOCKER, KUBERNETES, ROOTLESS, Outcome, Result, format_table
 
-REQUIREMENTS = ("root", "kubelet", "coredns", "busybox", "setpriv", "newuidmap", "user-namespaces")
-REQUIREMENTS += docker.REQUIREMENTS
+REQUIREMENTS = (
+    "root",
+    "kubelet",
+    "coredns",
+    "busybox",
+    "setpriv",
+    "newuidmap",
+    "user-namespaces",
+    *docker.REQUIREMENTS,
+)
 ENTRIES = [entry for entries in TOPICS.values() for entry in entries]
 APPLICATIONS_MAX = 14
 """How many run on one cluster at a time. With more, starting pods starve its control plane."""
