@@ -15,6 +15,7 @@ from string import Template
 from threading import Event
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
+from pybernetes.linux.high_ports import on_loopback
 
 from . import debian_images, python_image
 from .image_layers import Entry, archive, layer
@@ -89,7 +90,8 @@ class PreparedCluster:
 
     def psql(self) -> list[str]:
         """Return the command of a client on the host that connects to the Service."""
-        address = self.kubectl("get", "service/postgres", "-ojsonpath={.spec.clusterIP}")
+        cluster_ip = self.kubectl("get", "service/postgres", "-ojsonpath={.spec.clusterIP}")
+        address = on_loopback(cluster_ip)  # where the host reaches a rootless cluster's Service
         program = max(POSTGRESQL.glob("*/bin/psql"))
         return [str(program), "-XqAt", "-vON_ERROR_STOP=1", f"-h{address}", "-Upostgres"]
 
