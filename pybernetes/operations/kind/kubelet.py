@@ -9,6 +9,7 @@ from typing import Any, get_args, get_origin
 
 import msgspec
 
+from pybernetes.contracts.waits import KUBERNETES, Waits
 from pybernetes.services.nodeagent.core.node import registration
 from pybernetes.services.nodeagent.core.node.settings import (
     API_VERSION,
@@ -34,23 +35,22 @@ FIXED_FIELDS = ("cgroupRoot", "registerNode")
 """The fields that the cluster sets itself, and that a patch cannot change."""
 PATH_FIELDS = ("staticPodPath", "resolvConf")
 """The fields with a path on the node, which must be translated to the host."""
-STRICT_DEFAULTS: dict[str, Any] = {
-    "apiVersion": API_VERSION,
-    "kind": KIND,
-    "evictionHard": LOCAL.eviction_hard,
-    "imageGCHighThresholdPercent": LOCAL.image_gc_high,
-}
-"""The settings of a strict node without a config file that are not Kubernetes' defaults."""
-DEFAULTS: dict[str, Any] = {
-    **STRICT_DEFAULTS,
-    "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
-}
-"""The same for a node that is not strict (`LOCAL`)."""
 
 _TYPE_BY_FIELD = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 """The type of each supported field, by its name in the file, such as `maxPods`."""
 _FIELD_BY_FLAG = {name.lower(): name for name in _TYPE_BY_FIELD}
 """The field for a flag without its dashes: `maxPods` for `--max-pods`."""
+
+
+def defaults(waits: Waits) -> dict[str, Any]:
+    """Return a KubeletConfiguration with the settings of a node that has no config file."""
+    return {
+        "apiVersion": API_VERSION,
+        "kind": KIND,
+        "evictionHard": LOCAL.eviction_hard,
+        "evictionPressureTransitionPeriod": f"{waits.pressure_transition_s}s",
+        "imageGCHighThresholdPercent": LOCAL.image_gc_high,
+    }
 
 
 def configuration(
@@ -84,7 +84,7 @@ def configuration(
             fields[field_name] = value
         elif path := host_path(subject, str(value), volumes=(), mounts=mounts, warn=warn):
             fields[field_name] = path
-    settings_of({**DEFAULTS, **fields})  # only to validate them
+    settings_of({**defaults(KUBERNETES), **fields})  # only to validate them
     return fields
 
 

@@ -69,10 +69,9 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
 
 def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
     """Apply the fields to the node's KubeletConfiguration. They override the cluster's flags."""
-    from .kubelet import DEFAULTS, STRICT_DEFAULTS
+    from .kubelet import defaults
 
-    defaults = STRICT_DEFAULTS if config.strict else DEFAULTS
-    base = yaml_text.read(config.config) if config.config else defaults
+    base = yaml_text.read(config.config) if config.config else defaults(config.waits)
     tree = {**base, **fields}
     file = Path.cwd() / "run" / f"{config.node_name}-kubelet.json"
     replace_file(file, orjson.dumps(tree))
