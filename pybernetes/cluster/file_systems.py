@@ -185,7 +185,7 @@ def _cluster_fix(spec: ClusterSpec) -> str:
     if shared_store and find_faults(shared_store):
         commands.append(f"export {location.VARIABLE}={location.PRIVATE}")
     up = ["pybernetes", "up", "--data-dir", str(directory)]
-    if spec.images != "always":
+    if spec.images != "always" and spec.runtime != "docker":  # Docker refuses the flag
         up += ["--images", spec.images]
     if spec.runtime in ("process", "docker"):
         up += ["--runtime", spec.runtime]

@@ -101,12 +101,17 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
             raise ClusterError(f"no container runtime at --cri-socket {spec.cri_socket}")
 
 
-def _require_host_programs(spec: ClusterSpec) -> None:
-    """Raise ClusterError if the cluster's runtime always runs a container's image."""
+def known_runtime(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. It is `auto` only until they have recorded their choice."""
     from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
-    runtime = choice.runtime if choice else spec.runtime
+    return choice.runtime if choice else spec.runtime
+
+
+def _require_host_programs(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the cluster's runtime always runs a container's image."""
+    runtime = known_runtime(spec)
     if runtime in ("docker", "cri"):
         raise ClusterError(
             f"--images {spec.images}: the {runtime} runtime cannot run the host's programs; drop"

@@ -22,6 +22,7 @@ import grpc
 
 import pybernetes
 from pybernetes.cluster import fault_record, plan, run_dir, store_data
+from pybernetes.cluster.preflight import known_runtime
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc.channel import dial
@@ -31,7 +32,6 @@ from pybernetes.machinery import timestamps
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.volumes import provisioned
 from pybernetes.services.store.backup.offline import Replayed, replay
 from pybernetes.services.store.core.state import State
@@ -97,9 +97,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             "the cluster's services were killed, and its pods may still write to their volumes;"
             " run `pybernetes up` or `pybernetes down` first"
         )
-    # With "auto", the node agent has chosen a container runtime and recorded its choice.
-    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
-    runtime = choice.runtime if choice else spec.runtime
+    runtime = known_runtime(spec)
     if runtime == "process":
         spec = replace(spec, runtime=runtime)
     offline_state = read_offline(spec).state if is_down and spec.stores else None

@@ -91,16 +91,19 @@ def _restrictions_on_host_network(spec: ClusterSpec) -> Iterator[Restriction]:
 
 def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     """Return why the nodes of a cluster with a pod network have no networks of their own."""
-    from pybernetes.cluster import host_isolation
+    from pybernetes.cluster import host_isolation, preflight
 
     if spec.machine or spec.api_address != LOOPBACK:
         cause = "other machines can join this cluster"
         return Restriction(cause, "pybernetes up --name other")
-    if spec.privileged and spec.runtime != "process":
+    if spec.privileged and preflight.known_runtime(spec) != "process":
         cause = "only the process runtime gives each node a network"
         return Restriction(cause, "pybernetes up --runtime process --name other")
     if no_routing := host_isolation.routing_restriction():
         return no_routing
+    if spec.keeps_shared_network:
+        cause = "this cluster keeps the network settings of an earlier version"
+        return Restriction(cause, f"{RESTART} --strict")
     return Restriction("an earlier version has started this cluster", RESTART)
 
 

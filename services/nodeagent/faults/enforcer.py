@@ -114,7 +114,7 @@ class OwnFaults:
                 return (
                     f"the hostNetwork pod {name} shares the host's network, which cannot be cut;"
                     " delete it, or give each node a network with"
-                    f" `{RESTART} --runtime process`"
+                    f" `{RESTART} --strict --runtime process`"
                 )
             if not all(run.pid for run in observed.running()):
                 return f"the runtime hides the processes of pod {name}; use `--runtime process`"
