@@ -114,7 +114,7 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
         if host_restriction is None:
             return Restriction(cause, RESTART)
         return Restriction(host_restriction.cause, f"{host_restriction.fix} && {RESTART}")
-    # With `--full`, real user IDs require the node agents to run in the holder's namespaces.
+    # Real user IDs require the node agents to run in the holder's namespaces.
     if spec.is_rootless_full and not network.has_agents:
         return Restriction("an older version started the pods, without real user IDs", RESTART)
     return None

@@ -162,7 +162,7 @@ class ClusterSpec(ClusterSettings):
 
     @property
     def is_rootless_full(self) -> bool:
-        """Whether a rootless cluster has the settings of --full, which give pods real user IDs."""
+        """Whether a rootless cluster has images and pod networks, and so real user IDs in pods."""
         return self.has_rootless_network and self.images == "always"
 
     @property

@@ -1,13 +1,7 @@
 """Defaults that can be told apart from the same value given by a user.
 
-One setting, such as `strict`, may then change another's default without overriding a choice.
+One setting, such as the emulated release, may then change another's default, but not a choice.
 """
-
-
-class UnsetStr(str):
-    """A string that is a setting's default."""
-
-    __slots__ = ()
 
 
 class UnsetFloat(float):
@@ -18,4 +12,4 @@ class UnsetFloat(float):
 
 def is_unset(value: object) -> bool:
     """Return whether a value is a default, and not one that a user has given."""
-    return isinstance(value, UnsetStr | UnsetFloat)
+    return isinstance(value, UnsetFloat)

@@ -54,10 +54,10 @@ SNAPSHOT_NOT_STRICT = (
 class Clusters:
     """A cluster factory: the value of the `pyb_factory` fixture.
 
-    Call it for a new cluster, or use `in_processes` or `existing`. `close` stops the
-    clusters that are still running. `kubernetes_version` is the default for new
-    clusters. What the clusters have to report is added to `summary`. With `keeps_namespaces`, a
-    killed run leaves the namespaces of its tests in an existing cluster.
+    Call it for a new cluster, or use `in_processes` or `existing`. `close` stops the clusters that
+    are still running. `kubernetes_version` is the default for new clusters. What the clusters have
+    to report is added to `summary`. With `keeps_namespaces`, a killed run leaves the namespaces of
+    its tests in an existing cluster.
     """
 
     def __init__(
