@@ -13,7 +13,7 @@ SLEEP = "exec sleep 9999"
 
 @pytest.fixture(scope="module", autouse=True)
 def cluster(vm):
-    vm.root(f"sysctl vm.nr_hugepages=4; {UP} --nodes 1 --runtime process --images always; {LOAD}")
+    vm.root(f"sysctl vm.nr_hugepages=4; {UP} --nodes 1 --runtime process; {LOAD}")
 
 
 def in_pod(name, script):

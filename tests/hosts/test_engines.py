@@ -51,12 +51,11 @@ def test_a_cluster_keeps_its_runtime_and_images_when_docker_is_enabled(vm):
 
 def test_a_docker_group_member_gets_the_process_runtime_and_docker_images(vm):
     vm.root("systemctl start docker; usermod -aG docker dev")
-    output = vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
-    assert "Runtime: process (" in output
+    vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
     assert vm.user(RUNTIME).startswith("process://")
     vm.user(f"pybernetes load busybox:latest; {DEPLOY} {WAIT_FOR_ALLOCATION}; pybernetes down")
     output = vm.user(f"! {UP} --runtime docker")
-    assert "the Docker runtime needs root" in output
+    assert "--runtime docker without root" in output
     assert "--in-docker" in output
     vm.user("pybernetes down --purge")
 

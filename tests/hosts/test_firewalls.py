@@ -9,7 +9,7 @@ all_is_reached() {{
     eventually fetch "$(cat server-ip):8000" server:8000 203.0.113.9:8000 192.0.2.2:8000
     kubectl exec client -- nc -w 20 kubernetes 443 </dev/null
 }}
-host_is_closed() {{ ! kubectl exec client -- nc -w 3 10.244.1.1 22 </dev/null; }}
+host_is_closed() {{ ! kubectl exec client -- nc -w 3 host.docker.internal 22 </dev/null; }}
 start() {{
     pybernetes up --runtime $1 --timeout 300
     pybernetes load /opt/images/busybox.tar

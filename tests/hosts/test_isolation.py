@@ -43,7 +43,7 @@ def test_rootless_enforces_memory_limits_and_reports_missing_cpu_delegation(vm):
         systemctl daemon-reload""")
     assert restriction(vm, "cgroup") == str(NOT_DELEGATED)
     output = vm.user(f"""
-        {UP} --full; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
+        {UP}; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
         {start("old", "sleep 9999", memory="64Mi", cpu="500m")}
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi")}
         kubectl get events --field-selector reason=LimitsNotEnforced -o jsonpath={{..message}}""")
@@ -76,7 +76,7 @@ def test_suggested_fixes_enable_cpu_limits_and_lingering(vm):
     vm.root(NOT_DELEGATED.fix)  # the user's systemd is not running, as after a reboot
     configure_logind(vm, "KillUserProcesses=yes")
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
-    vm.user(f"{UP} --full; {LOAD}; {start('web', 'sleep 9999', memory='32Mi', cpu='500m')}")
+    vm.user(f"{UP}; {LOAD}; {start('web', 'sleep 9999', memory='32Mi', cpu='500m')}")
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
     assert vm.user(f"kubectl exec web -- {LIMITS}").split() == [str(32 << 20), "50000", "100000"]
     script = "awk '/ - cgroup/ {print $4, $5}' /proc/self/mountinfo; cat /proc/self/cgroup"
@@ -90,7 +90,7 @@ def test_limits_are_enforced_in_a_privileged_container(vm):
     inside = f"""
         set -e; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
         for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
-        {UP} --runtime process
+        {UP} --runtime process; {LOAD}
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
         cat /sys/fs/cgroup/cgroup.type"""
     output = vm.root(f"""
@@ -111,10 +111,11 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
     output = on_ubuntu(
         vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
     )
-    assert f"or cluster DNS), because {APPARMOR.cause}. Fix: printf " in output
+    assert "pods have no isolation" in output
+    assert f"because {APPARMOR.cause}. Fix: printf " in output
     assert "The new pod has the same volume, with every entry" in output
     pod = start("web", "sleep 9999")
-    events = on_ubuntu(vm, f"pybernetes down --purge; {UP} --full; {LOAD}; {pod} kubectl events")
+    events = on_ubuntu(vm, f"pybernetes down --purge; {UP}; {LOAD}; {pod} kubectl events")
     assert f"without isolation or limits, because {APPARMOR.cause}. Fix: printf " in events
 
 
@@ -130,7 +131,7 @@ def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
     on_ubuntu(
         vm,
         f"""{allow}; if unshare -Ur true; then exit 1; fi
-        {UP} --full; {LOAD}; {start("web", "sleep 9999")}""",
+        {UP}; {LOAD}; {start("web", "sleep 9999")}""",
     )
 
 
@@ -140,7 +141,7 @@ def test_the_printed_profile_isolates_pods_and_survives_a_reboot(vm):
     load_ubuntu = f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}"
     vm.user("pybernetes down --purge")
     vm.root(f"apparmor_parser --remove <<<{shlex.quote(f'profile {script} {{}}')}")  # the action's
-    note = on_ubuntu(vm, f"{UP} --full").partition(f"{APPARMOR.cause}. Fix: ")[2]
+    note = on_ubuntu(vm, UP).partition(f"{APPARMOR.cause}. Fix: ")[2]
     assert "no isolation" not in on_ubuntu(vm, note.splitlines()[0])
     vm.user("pybernetes down --purge")
     vm.reboot()
