@@ -51,9 +51,9 @@ def new_cluster(programs: Path) -> Iterator[tuple[LocalCluster, float]]:
     """Run a cluster; also yield the time at which its start began."""
     with tempfile.TemporaryDirectory() as directory:
         started_s = time.perf_counter()
-        with running(
-            LocalCluster(Path(directory, "c"), program=programs / "pybernetes")
-        ) as cluster:
+        program = programs / "pybernetes"
+        cluster = LocalCluster(Path(directory, "c"), images="always", program=program)
+        with running(cluster):
             yield cluster, started_s
 
 

@@ -1,6 +1,6 @@
 """Benchmark cluster startup time, memory use and pod start latency on this machine.
 
-Run with `make bench`. Starts and stops its own clusters; nothing is asserted.
+Run with `make bench`. Needs busybox. Starts and stops its own clusters; nothing is asserted.
 """
 
 import asyncio
@@ -23,6 +23,7 @@ from pybernetes.component.supervision import STABLE_AFTER_S
 from tests.benchmarks.results import record_cluster
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
+from tests.support.python_image import IMAGE, provide_python_image
 
 PODS = 20
 STARTS = 5
@@ -38,7 +39,7 @@ POD = {
     "spec": {
         "terminationGracePeriodSeconds": 0,
         "containers": [
-            {"name": "main", "image": "none", "command": ["sleep", "86400"]},
+            {"name": "main", "image": IMAGE, "command": ["sleep", "86400"]},
         ],
     },
 }
@@ -50,7 +51,9 @@ def main() -> None:
     for title, (stores, nodes) in sizes.items():
         with tempfile.TemporaryDirectory() as scratch:
             first, *others = (
-                LocalCluster(Path(scratch, f"c{number}"), stores=stores, nodes=nodes)
+                LocalCluster(
+                    Path(scratch, f"c{number}"), stores=stores, nodes=nodes, images="always"
+                )
                 for number in range(1 + STARTS)
             )
             measure(title, first)  # also compiles the bytecode
@@ -95,6 +98,7 @@ def measure(title: str, cluster: LocalCluster) -> None:
         memory = cluster.memory_mib()
         summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
         print(f"{title}: PSS in MiB: {summary}; in all {sum(memory.values()):.0f}")
+        provide_python_image(cluster.data_dir, cluster.runtime)
         one_by_one = [start_latency_s(cluster, f"one-{i}") * 1e3 for i in range(PODS)]
         record_cluster(f"pod start, {title}", "ms", one_by_one)
         cluster.kubectl("delete", "pods", "--all", "--wait=false")

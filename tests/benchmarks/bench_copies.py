@@ -1,7 +1,7 @@
 """A copy of a prepared cluster beside preparing it again, and the memory and pause of a save.
 
 Run as root: .venv/bin/python tests/benchmarks/bench_copies.py [--rounds N]
-The clusters are rootless, with --full. docs/performance-methods.md has the method.
+The clusters are rootless. docs/performance-methods.md has the method.
 """
 
 import argparse
@@ -35,7 +35,7 @@ def answers(cluster: PreparedCluster) -> None:
 
 def install_s(user: RootlessUser, images: list[Path]) -> float:
     started_s = time.monotonic()
-    with started(user, "installed", "--full") as cluster:
+    with started(user, "installed") as cluster:
         cluster.install(images)
         answers(cluster)
         return time.monotonic() - started_s
@@ -124,7 +124,7 @@ def main() -> None:
         os.environ["KUBECACHEDIR"] = f"{directory}/kubectl"
         images = write_images(Path(directory))
         file = Path(directory, "prepared.tar")
-        with started(user, "original", "--full") as original:
+        with started(user, "original") as original:
             original.install(images)
             user.run("save", file, "--name=original")
             stream(user, original, "the database")

@@ -2,8 +2,8 @@
 
 Run: .venv/bin/python tests/benchmarks/bench_idle.py [--kube-apiserver FILE]    (3 minutes)
 
-kube-controller-manager and kube-scheduler must be next to kube-apiserver, and etcd on the PATH.
-Both clusters run at once. The method is in docs/performance-methods.md.
+kube-controller-manager and kube-scheduler must be next to kube-apiserver, and etcd and busybox on
+the PATH. Both clusters run at once. The method is in docs/performance-methods.md.
 """
 
 import argparse
@@ -30,6 +30,7 @@ from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.api_session import MERGE
 from tests.support.local_cluster import LocalCluster, running
+from tests.support.python_image import IMAGE, provide_python_image
 from tests.support.waiting import until
 
 APPS = 10
@@ -49,7 +50,7 @@ def manifests() -> str:
     for number in range(APPS):
         labels = {"app": f"app-{number}"}
         metadata = {"name": f"app-{number}"}
-        container = {"name": "main", "image": "none", "command": ["sleep", "86400"]}
+        container = {"name": "main", "image": IMAGE, "command": ["sleep", "86400"]}
         pod = {"terminationGracePeriodSeconds": 0, "containers": [container]}
         template = {"metadata": {"labels": labels}, "spec": pod}
         deployment = {
@@ -154,9 +155,10 @@ def main() -> None:
     print(f"# {interpreter.machine()}")
     with (
         tempfile.TemporaryDirectory() as scratch,
-        running(LocalCluster(Path(scratch, "cluster"))) as cluster,
+        running(LocalCluster(Path(scratch, "cluster"), images="always")) as cluster,
         kubernetes(Path(program)) as (plane, theirs),
     ):
+        provide_python_image(cluster.data_dir, cluster.runtime)
         for side in (cluster, plane):
             side.kubectl("create", "-f", "-", stdin=manifests())
         act_as_kubelet(plane)

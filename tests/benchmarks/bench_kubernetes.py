@@ -48,7 +48,7 @@ def start(machine: Machine) -> None:
         account = f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/default"
         until(lambda: local_request(machine, "GET", account)[0] == 200)
     else:
-        machine.pybernetes("up", "--nodes=1", RUNTIME, "--images=always")
+        machine.pybernetes("up", "--nodes=1", RUNTIME)
         machine.pybernetes("load", "image.tar")
 
 

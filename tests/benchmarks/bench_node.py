@@ -1,6 +1,6 @@
 """Benchmark pod start latency and the node agent's footprint on a full node, per runtime.
 
-Run with `make bench`, as root. Nothing is asserted.
+Run with `make bench`, as root. Needs busybox. Nothing is asserted.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from tests.support import interpreter
 from tests.support.live_pods import Pods, is_ready, pods_of
 from tests.support.local_cluster import LocalCluster, memory_mib, running
+from tests.support.python_image import IMAGE, provide_python_image
 
 ONE_BY_ONE = 20
 FULL = 110
@@ -21,7 +22,6 @@ FULL = 110
 IDLE_S = 20.0
 SETTLE_S = 5.0
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-IMAGE = "python:3.14-slim"
 
 
 def main() -> None:
@@ -29,7 +29,9 @@ def main() -> None:
     runtimes = ["process"] + (["docker"] if asyncio.run(DockerRuntime.is_available()) else [])
     with tempfile.TemporaryDirectory() as scratch:
         for runtime in runtimes:
-            with running(LocalCluster(Path(scratch) / runtime, runtime=runtime)) as cluster:
+            cluster = LocalCluster(Path(scratch) / runtime, runtime=runtime, images="always")
+            with running(cluster):
+                provide_python_image(cluster.data_dir, runtime)
                 asyncio.run(measure(cluster))
 
 

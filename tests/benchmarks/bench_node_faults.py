@@ -56,7 +56,7 @@ def running_count(cluster: LocalCluster, restarts: int) -> int:
 def measure_ours(directory: Path, image_file: Path) -> dict[str, list[float]]:
     cluster = LocalCluster(directory / "cluster")
     data_dir = f"--data-dir={cluster.data_dir}"
-    flags = ("--full", "--runtime=process", "--nodes=2", f"--api-port={free_port()}")
+    flags = ("--runtime=process", "--nodes=2", f"--api-port={free_port()}")
     times_s = defaultdict(list)
     duration_s(PYBERNETES, "up", *flags, data_dir, f"--owner={os.getpid()}")
     try:

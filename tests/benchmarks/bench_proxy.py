@@ -120,10 +120,10 @@ class Bench:
     def http(self, title: str, *flags: str) -> list[list[float]]:
         """Benchmark HTTP.
 
-        The backend must see the client's IP through a Service, and the node's through HAProxy.
+        The backend must see the client's IP through a Service, and the host's through HAProxy.
         """
         self.start_http_servers()
-        source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
+        source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.gateway_ip}
         urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
         return self.against(title, "HAProxy", self.haproxy_pid, *loads)
@@ -249,7 +249,8 @@ def main() -> None:
         print("skipped: bench_proxy.py needs root and iproute2", file=sys.stderr)
         return
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
-    with lab() as running:
+    # With kube-proxy's sync period, each change of a Service would take a second.
+    with lab(PYBERNETES_PROXY_STRICT="false") as running:
         bench = Bench(running, arguments.rounds, arguments.seconds)
         for name, (row, programs) in ROWS.items():
             if arguments.rows and name not in arguments.rows:
