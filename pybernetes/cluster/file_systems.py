@@ -143,14 +143,13 @@ def _runtime_of(spec: ClusterSpec) -> str:
     import asyncio
 
     from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
-    from pybernetes.services.nodeagent.runtime.detect import detect_runtime, for_images
+    from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
     if not spec.nodes:  # without nodes no container runs, just as with the fake runtime
         return "fake"
     if spec.runtime != "auto":
         return spec.runtime
-    recorded = recorded_runtime(spec.image_store)
-    choice = recorded or for_images(asyncio.run(detect_runtime()), spec.images)
+    choice = recorded_runtime(spec.image_store) or asyncio.run(detect_runtime())
     return choice.runtime
 
 

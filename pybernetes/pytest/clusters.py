@@ -6,7 +6,7 @@ the `pybernetes` command.
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import cached_property, partial
 from importlib import import_module
@@ -128,13 +128,12 @@ class Clusters:
                 is_size_set = bool(parse_size(str(size)))
                 if is_size_set and not nodes:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
-        controller_list = controllers if isinstance(controllers, str) else ",".join(controllers)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
         settings: dict[str, Any] = {
             "nodes": nodes,
             "node_cpu": str(node_cpu),
             "node_memory": str(node_memory),
-            "controllers": controller_list,
+            "controllers": as_text(controllers),
             "runtime": runtime,
             "images": images,
             "scheduler_config": str(scheduler_config or ""),
@@ -162,10 +161,9 @@ class Clusters:
         with checking("kubernetes_version", version):
             name = releases.parse(str(version or self._default_version)).name
         with checking("feature_gates", gates):
-            if isinstance(gates, Mapping):
-                gates = ",".join(f"{gate}={str(value).lower()}" for gate, value in gates.items())
-            releases.parse(name, [*filter(None, str(gates).split(","))])  # only validates the gates
-        return name, gates
+            gate_list = as_text(gates)
+            releases.parse(name, [*filter(None, gate_list.split(","))])  # only validates the gates
+        return name, gate_list
 
     def restore(self, snapshot: "Snapshot | os.PathLike[str] | str") -> "Cluster":
         """Return a settled copy of a `Pyb.snapshot`, or of a file from `pybernetes save`.
@@ -371,6 +369,15 @@ class Clusters:
         self._clusters.append(cluster)
         self._images.give_all_to(cluster)
         return cluster
+
+
+def as_text(value: object) -> str:
+    """Return an argument of the factory as `pybernetes up` takes it, with commas in a list."""
+    if isinstance(value, Mapping):
+        return ",".join(f"{name}={str(item).lower()}" for name, item in value.items())
+    if isinstance(value, Iterable) and not isinstance(value, str):
+        return ",".join(value)
+    return str(value)
 
 
 def require_bool(name: str, value: object) -> None:

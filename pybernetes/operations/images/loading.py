@@ -244,7 +244,7 @@ def runtime_of(spec: ClusterSpec) -> str:
     """
     if spec.runtime != "auto":
         return spec.runtime
-    return asyncio.run(auto_choice(spec.image_store, spec.images)).runtime
+    return asyncio.run(auto_choice(spec.image_store)).runtime
 
 
 def _require_docker() -> None:

@@ -142,7 +142,7 @@ def _runtime_of(spec: ClusterSpec) -> str:
 
         from pybernetes.services.nodeagent.runtime.detect import auto_choice
 
-        asyncio.run(auto_choice(spec.image_store, spec.images))
+        asyncio.run(auto_choice(spec.image_store))
 
     if recorded_runtime(spec.image_store) is None:
         forks.check_in_fork(choose)  # it starts threads

@@ -321,7 +321,9 @@ def _desired_spec(
         spec = replace(spec, cluster_id=local.new_cluster_id())
     if saved and saved.machine and saved.api_address != spec.api_address:
         local.require_no_store_peers(saved)
-    if spec.has_rootless_network and spec.runtime == "auto":
+    # Only the process runtime runs the host's programs, and gives rootless pods a network.
+    asks_for_host_programs = saved is None and spec.images != "always"
+    if spec.runtime == "auto" and (asks_for_host_programs or spec.has_rootless_network):
         spec = replace(spec, runtime="process")
     validate(spec)
     if saved:

@@ -35,7 +35,7 @@ async def create_runtime(
     """Create the configured runtime, resolving `auto`."""
     name = config.runtime
     if name == "auto":
-        choice = await auto_choice(_image_store(config), config.images)
+        choice = await auto_choice(_image_store(config))
         name = choice.runtime
         log.info("runtime chosen", runtime=name, why=choice.reason)
     match name:

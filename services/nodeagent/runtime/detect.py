@@ -11,7 +11,6 @@ from typing import Final
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.uninterrupted import in_thread
 
-from ..core.images.sources import ALWAYS
 from .choice import NO_ENGINE, RuntimeChoice, record_runtime, recorded_runtime
 
 DETECT_TIMEOUT_S: Final = 1.0
@@ -22,15 +21,15 @@ ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
 """Environment variables that tell Docker's client which engine to use."""
 
 
-async def auto_choice(image_store: Path, images: str = ALWAYS) -> RuntimeChoice:
-    """Resolve `auto` for a node. `images` is the value of --images.
+async def auto_choice(image_store: Path) -> RuntimeChoice:
+    """Resolve `auto` for a node.
 
     The first choice is recorded in the image store, and then applies to all nodes that share it:
     another runtime would see neither the loaded images nor the node's containers.
     """
     if (choice := recorded_runtime(image_store)) is None:
         timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
-        choice = for_images(await detect_runtime(timeout_s), images)
+        choice = await detect_runtime(timeout_s)
         try:
             choice = await in_thread(record_runtime, image_store, choice)
         except OSError as error:  # a node must start on a full disk, to evict pods
@@ -38,14 +37,6 @@ async def auto_choice(image_store: Path, images: str = ALWAYS) -> RuntimeChoice:
 
             get_logger("runtime").warning("cannot save the chosen runtime", why=str(error))
     return choice
-
-
-def for_images(detected: RuntimeChoice, images: str) -> RuntimeChoice:
-    """Return the process runtime instead of Docker if containers may run the host's programs."""
-    if detected.runtime == "process" or images == ALWAYS:
-        return detected
-    reason = f"Docker cannot run the host's programs, which --images {images} asks for"
-    return RuntimeChoice("process", reason, engine_answered=True)
 
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
