@@ -96,7 +96,8 @@ def test_no_strict_keeps_a_local_latest_image(provide_latest, shell):
 
 
 def test_the_programs_of_the_host_get_the_process_runtime(shell):
-    assert "Runtime: process (Docker cannot run the host's programs" in shell.up("--images=never")
+    shell.up("--images=never")
+    assert shell.cluster.spec.runtime == "process"
     shell.start_pod("on-host", f"{UNREACHABLE_REGISTRY}/missing:1")
     until(lambda: shell.outcome("on-host"), "Completed")
 
