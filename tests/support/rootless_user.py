@@ -91,7 +91,9 @@ class RootlessUser:
     def up(self, *flags: str) -> str:
         """Start the cluster, which stops with this process."""
         if not (data_dir := self.home / "data").exists():
-            on_loopback = {"--no-strict", "--rootless-network=host"}.intersection(flags)
+            on_loopback = {"--no-strict", "--rootless-network=host", "--runtime=fake"}.intersection(
+                flags
+            )
             create(data_dir, self.networks, has_private_cluster_ips=not on_loopback)
         return self.run("up", *flags, f"--owner={os.getpid()}")
 

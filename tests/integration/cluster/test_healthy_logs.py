@@ -25,13 +25,13 @@ MANIFEST = ROOT / "examples" / "guestbook.yaml"
 GUESTBOOK_PODS = 4
 STARTS = 2
 FLAGS = {
-    "process": "--runtime=process --images=never --stores=3 --nodes=2",
-    "images": "--runtime=process --images=always --stores=3 --transport=h2",
+    "process": "--runtime=process --stores=3 --nodes=2",
+    "host-programs": "--runtime=process --images=never --stores=3 --transport=h2",
     "docker": "--runtime=docker",
     "cri": "--runtime=cri --transport=h2",
     "rootless": "--transport=grpcio",
-    "rootless-full": "--full --transport=grpcio",
-    "traced": "--full --transport=h2",
+    "rootless-host": "--images=never --rootless-network=host --transport=grpcio",
+    "traced": "--transport=h2",
 }
 """The flags of `up` in each mode. The modes also cover both transports with 1 and 3 stores."""
 MARKS = {"process": pytest.mark.core, "rootless": pytest.mark.core, "docker": pytest.mark.docker}
@@ -66,13 +66,16 @@ def installation(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ins
     mode = request.param
     flags = FLAGS[mode].split()
     with ExitStack() as stack:
-        if mode in ("rootless", "rootless-full", "traced"):
+        if mode in ("rootless", "rootless-host", "traced"):
             user = stack.enter_context(rootless_user.rootless_user())
-            rootless_user.create(user.home / "data", user.networks)
+            is_isolated = mode != "rootless-host"
+            rootless_user.create(
+                user.home / "data", user.networks, has_private_cluster_ips=is_isolated
+            )
             restriction = rootless_user.NO_USER_NAMESPACES if mode == "traced" else ()
             yield Installation(LocalCluster.of(user.spec), flags, (*user.prefix, *restriction))
             return
-        require_runtime(mode)
+        require_runtime("process" if mode == "host-programs" else mode)
         flags.append(f"--api-port={free_port()}")
         if mode == "cri":
             socket = stack.enter_context(local_containerd(tmp_path / "cri"))
@@ -101,7 +104,7 @@ def sign_guestbook(cluster: LocalCluster) -> None:
 def test_a_healthy_cluster_logs_no_error(installation: Installation) -> None:
     cluster = installation.cluster
     installation.up()
-    if not {"--full", "--images=always"}.isdisjoint(installation.flags):
+    if (cluster.spec.runtime, cluster.spec.images) == ("process", "always"):
         installation.load_image()
     # Another guestbook may have the example's node port on 127.0.0.1, and that is an error.
     manifest = MANIFEST.read_text().replace("nodePort: 30080", "")

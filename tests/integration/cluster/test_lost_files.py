@@ -128,7 +128,7 @@ def test_purge_fails_if_it_leaves_files_that_may_be_the_users(cluster):
 def test_up_keeps_the_objects_if_the_run_directory_is_deleted(cluster, supervisor_signal):
     find_traces = start_with_a_pod(cluster)
     os.kill(supervisor_of(cluster), supervisor_signal)
-    shutil.rmtree(cluster.spec.run)
+    shutil.rmtree(cluster.spec.run, ignore_errors=True)  # the nodes' networks are mounts
     cluster.up()
     assert pod_names(cluster) == ["pod/sleeper"]
     cluster.down()

@@ -1,7 +1,6 @@
 """In-cluster API access from a pod with its ServiceAccount credentials."""
 
-import os
-import sys
+import sysconfig
 from pathlib import Path
 from typing import Any
 
@@ -98,16 +97,19 @@ def test_pod_gets_a_token_the_ca_certificate_and_its_namespace(cluster: LocalClu
 def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
     """Run a Python program that needs third-party libraries."""
     if cluster.runtime != "process":
-        pytest.skip("the image lacks the client libraries")
-    environment = [{"name": "PYTHONPATH", "value": os.pathsep.join(filter(None, sys.path))}]
+        pytest.skip("Docker's image may be of another Python than the libraries")
     cluster.kubectl("create", "serviceaccount", name)
     container = {
         "name": "main",
         "image": "python:3.14-slim",
-        "command": [sys.executable, "-c", program],
-        "env": environment,
+        "command": ["python3", "-c", program],
+        "env": [{"name": "PYTHONPATH", "value": "/libraries"}],
+        "volumeMounts": [{"name": "libraries", "mountPath": "/libraries", "readOnly": True}],
     }
-    return run_pod(cluster, name, [], serviceAccountName=name, containers=[container])
+    volume = {"name": "libraries", "hostPath": {"path": sysconfig.get_path("platlib")}}
+    return run_pod(
+        cluster, name, [], serviceAccountName=name, containers=[container], volumes=[volume]
+    )
 
 
 def test_official_client_loads_the_in_cluster_config(cluster: LocalCluster) -> None:

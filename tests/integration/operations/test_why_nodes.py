@@ -21,7 +21,10 @@ def cluster(tmp_path_factory):
     data_dir = tmp_path_factory.mktemp("nodes") / "data"
     with own_network():
         run("ip", "link", "set", "lo", "up")
-        with running(LocalCluster(data_dir, nodes=2)) as cluster:
+        instance = LocalCluster(data_dir, nodes=2)
+        # With an API address, the nodes share the machine's ports, as they do on Docker.
+        run(*instance.up_command, "--api-address=127.0.0.2")
+        with running(instance) as cluster:
             yield cluster
 
 
