@@ -67,7 +67,7 @@ def test_a_service_crash_stops_the_cluster_and_is_reported(tmp_path: Path) -> No
     clusters = Clusters(tmp_path)
     try:
         with pytest.raises(ClusterError, match='controller crashed: .*"no-such".*; its log: '):
-            clusters(controllers="no-such")
+            clusters(controllers="no-such", runtime="fake")
         with clusters(nodes=0) as second_cluster, second_cluster.namespace() as pyb:
             assert pyb.list("pods") == []
     finally:

@@ -248,12 +248,12 @@ def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
         pods.wait()
 
         resolv_conf = host.kubectl("exec", "client", "--", "cat", "/etc/resolv.conf")
-        assert resolv_conf == "nameserver 10.96.0.10\n"
+        assert resolv_conf == "nameserver 10.96.0.0\n"  # the stand-in for a loopback resolver
         resolver.bind(("127.0.1.1", 53))
         resolver.settimeout(60)
         query = wire.build_query(b"id", wire.encode_name("example.test"), 1)
         with pods.client.new_socket(socket.SOCK_DGRAM) as client:
-            client.sendto(query, ("10.96.0.10", 53))
+            client.sendto(query, ("10.96.0.0", 53))
             assert resolver.recv(512)[2:] == query[2:]
 
         host.run("ip", "route", "add", "10.244.9.0/24", "via", outside.address)

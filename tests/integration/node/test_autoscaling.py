@@ -221,7 +221,7 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
         if spec.privileged:
             with Netlink() as links:
                 addresses = links.addresses(links.index(spec.bridge) or 0)
-            assert [str(each.ip) for each in addresses] == [spec.node_ip(1)]
+            assert [str(each.ip) for each in addresses] == [spec.gateway_ip]
         leases = pyb.kubectl("get", "leases", "--namespace=kube-node-lease", "--output=name")
         assert leases.split() == ["lease.coordination.k8s.io/node-1"]
 

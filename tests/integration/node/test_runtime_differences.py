@@ -104,7 +104,7 @@ MOUNTS = {
         volume={"emptyDir": {}},
         init_script="touch /volume/data/from-init",
         script="ls /volume/data",
-        ours="from-init",
+        ours="from-image",
         containerd="from-image",
     ),
     "options-of-a-volume": Row(

@@ -31,7 +31,7 @@ def list_of(*items: dict) -> dict:
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     clusters = Clusters(tmp_path_factory.mktemp("reading"))
     try:
-        cluster = clusters(controllers=())
+        cluster = clusters(controllers=(), images="never")
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": item}} for item in NODES]
         cluster.namespace().apply(list_of(*nodes, pod("elsewhere", NODES[-2])))
         yield cluster

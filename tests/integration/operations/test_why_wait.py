@@ -20,7 +20,7 @@ spec:
 def pyb(tmp_path_factory):
     clusters = Clusters(tmp_path_factory.mktemp("wait"))
     try:
-        with clusters().namespace() as namespace:
+        with clusters(images="never").namespace() as namespace:
             yield namespace
     finally:
         clusters.close()
