@@ -5,6 +5,7 @@ store, because the files and the tags that it came from may have changed since. 
 work: it forks, which is not safe in a process that has threads.
 """
 
+import os
 from pathlib import Path
 from threading import Lock
 from typing import NamedTuple, Protocol
@@ -64,10 +65,14 @@ class RunImages:
             self._share([line.removeprefix(LOADED_PREFIX) for line in lines], origin=cluster)
 
     def give_all_to(self, cluster: _Cluster) -> None:
-        """Give a new cluster the run's images: those so far, and all later ones."""
-        if not takes_images(cluster):
+        """Give a new cluster the run's images: those so far, and all later ones.
+
+        Another user's cluster gets none, since only its owner can write to its image store.
+        """
+        if not takes_images(cluster) or cluster.kubeconfig.parent.stat().st_uid != os.geteuid():
             return
         with self._lock:
+            self._forget_deleted()
             for name, store in self._store_by_name.items():
                 _copy(name, store, target=cluster)
             self._clusters.append(cluster)
@@ -75,6 +80,13 @@ class RunImages:
     def are_in(self, store: Path) -> bool:
         """Return whether later clusters need an image of this image store."""
         return store in self._store_by_name.values()
+
+    def _forget_deleted(self) -> None:
+        """Forget the images of the clusters that a test has deleted, so that it can build again."""
+        for name, store in list(self._store_by_name.items()):
+            if not store.parent.exists():
+                del self._store_by_name[name]
+                self._last_build_by_tag.pop(name, None)
 
     def _share(self, names: list[str], *, origin: _Cluster) -> None:
         store = origin.spec.image_store if origin.spec else origin.kubeconfig.parent / "images"

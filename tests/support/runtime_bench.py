@@ -195,6 +195,8 @@ async def running(
     cri_socket: str = "",
     images: str = "never",
     docker_login: Path | None = None,
+    *,
+    strict: bool = True,
 ) -> AsyncIterator[Bench]:
     """Start a runtime; remove all its resources on exit.
 
@@ -202,7 +204,9 @@ async def running(
     """
     settings = one_node.config(directory, NETWORK, kind)
     clock = SystemClock()
-    settings = replace(settings, cri_socket=cri_socket, images=images, docker_login=docker_login)
+    settings = replace(
+        settings, cri_socket=cri_socket, images=images, docker_login=docker_login, strict=strict
+    )
     address = f"{NETWORK}.1.2"
     world = World(lambda each: PROGRAMS[each.env["PROGRAM"]][1])
     makers: dict[str, Callable[[], ContainerRuntime]] = {

@@ -16,7 +16,7 @@ from .local_images import UNIX_EPOCH, qualified_name
 
 
 def copy_image(origin: Store, name: str, data_dir: Path) -> None:
-    """Load an image of `origin` into a cluster. Raises ClusterError, ImageError."""
+    """Load an image of `origin` into a cluster. Raises ClusterError, ImageError, OSError."""
     spec = load(data_dir)
     if spec is None:
         raise ClusterError(f"there is no cluster in {data_dir}")
@@ -32,7 +32,7 @@ def main() -> None:
     store, name, data_dir = sys.argv[1:]
     try:
         copy_image(Store(Path(store)), name, Path(data_dir))
-    except (ClusterError, ImageError) as error:
+    except (ClusterError, ImageError, OSError) as error:
         sys.exit(f"cannot copy the image {name} from another cluster of this run: {error}")
 
 

@@ -162,8 +162,9 @@ def test_cluster_is_unreachable_from_other_hosts_without_an_api_address(
     (pod,) = one.kubectl_json("get", "pods")["items"]
     service = one.kubectl_json("get", "service/web")["spec"]
     one.run(sys.executable, "-c", WAIT_SCRIPT, service["clusterIP"])
-    node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"], spec.api_port)
+    node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"])
     targets = [
+        f"{spec.api_endpoint}:{spec.api_port}",
         f"{pod['status']['podIP']}:8000",
         f"{service['clusterIP']}:80",
         f"{spec.kubernetes_address}:443",

@@ -32,11 +32,18 @@ from tests.support.requirements import require_runtime
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
 
 
+@pytest.fixture
+def strict() -> bool:
+    return True
+
+
 @pytest.fixture(params=[pytest.param("docker", marks=pytest.mark.docker), "cri"])
-async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
+async def bench(
+    request: pytest.FixtureRequest, tmp_path: Path, strict: bool
+) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
-    async with running(request.param, tmp_path, socket) as test_bench:
+    async with running(request.param, tmp_path, socket, strict=strict) as test_bench:
         yield test_bench
 
 
@@ -66,6 +73,7 @@ async def test_shared_pid_namespace_reaps_zombies(bench: Bench) -> None:
     assert [line for line in output if " Z " in line] == []
 
 
+@pytest.mark.parametrize("strict", [False], ids=["no-strict"])
 async def test_loaded_image_is_not_pulled(bench: Bench) -> None:
     if bench.kind == "docker":
         async with connect() as docker:
