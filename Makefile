@@ -212,7 +212,7 @@ fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI 
 
 .PHONY: differential
 differential: export PATH := $(CURDIR)/.clients/bin:$(PATH)
-differential: try-clients  ## play generated histories on our API server, controllers, node, containers and proxy, and on Kubernetes' (SEEDS=1-10 PART=api|controllers|node|containers|traffic|catalogue CLUSTER=strict|rootless|default|reference KUBE_CONTROLLER_MANAGER=FILE KUBELET=FILE)
+differential: try-clients  ## play generated histories on our API server, controllers, node, containers and proxy, and on Kubernetes' (SEEDS=1-10 PART=api|controllers|node|containers|traffic|catalogue CLUSTER=root|rootless|reference KUBE_CONTROLLER_MANAGER=FILE KUBELET=FILE)
 	$(BIN)/python -m tests.support.differential $(SEEDS) $(PART:%=--of %) $(CLUSTER:%=--cluster %)
 
 simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF=store|rollbacks|autoscaling)

@@ -2,7 +2,6 @@
 
 import json
 import socket
-import threading
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from http.client import HTTPConnection, IncompleteRead
@@ -13,6 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
@@ -144,20 +144,23 @@ def test_https_scheme_prefix_proxies_to_a_tls_backend(port: int) -> None:
     assert b"error trying to reach service" in body
 
 
-def test_node_proxy_with_a_port_reaches_other_node_services(port: int) -> None:
-    with socket.create_server(("", 0)) as server:
-        local = server.getsockname()[1]
-
-        def respond() -> None:
-            connection, _ = server.accept()
-            with connection:
-                connection.recv(10_000)
-                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nnode")
-
-        thread = threading.Thread(target=respond)
-        thread.start()
-        assert fetch(port, f"/api/v1/nodes/node-1:{local}/proxy/") == (200, b"node")
-        thread.join()
+def test_node_proxy_with_a_port_reaches_other_node_services(
+    port: int, small_cluster: LocalCluster
+) -> None:
+    node_port = free_port()
+    container = {
+        "name": "main",
+        "image": "none",
+        "command": ["python3", "-m", "http.server", str(node_port)],
+        "readinessProbe": {"tcpSocket": {"port": node_port}, "periodSeconds": 1},
+    }
+    spec = {"hostNetwork": True, "terminationGracePeriodSeconds": 0, "containers": [container]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "on-node"}, "spec": spec}
+    small_cluster.kubectl("apply", "-f", "-", stdin=json.dumps(pod))
+    small_cluster.kubectl("wait", "pod/on-node", "--for=condition=Ready", "--timeout=60s")
+    status, body = fetch(port, f"/api/v1/nodes/node-1:{node_port}/proxy/")
+    small_cluster.kubectl("delete", "pod/on-node")
+    assert (status, b"Directory listing" in body) == (200, True)
 
 
 def test_node_proxy_without_a_port_serves_the_kubelet_api(port: int) -> None:

@@ -70,10 +70,10 @@ def event_reasons(machine: Machine, pod: str) -> set[str]:
 
 
 @pytest.mark.core
-def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
+def test_no_strict_pulls_no_built_or_loaded_image_even_after_a_restart(
     machine: SystemdMachine, registry: ImageRegistry
 ) -> None:
-    machine.pybernetes("up", "--nodes=1")
+    machine.pybernetes("up", "--nodes=1", "--no-strict")
     load_busybox(machine)
     context = machine.directory / "shop"
     context.mkdir()
@@ -120,7 +120,7 @@ def test_built_and_loaded_images_are_not_pulled_even_after_a_restart(
 def test_a_copy_pulls_only_what_its_original_has_pulled(
     machine: SystemdMachine, registry: ImageRegistry
 ) -> None:
-    machine.pybernetes("up", "--nodes=1")
+    machine.pybernetes("up", "--nodes=1", "--no-strict")
     load_busybox(machine)
     (machine.directory / "Dockerfile").write_text(DOCKERFILE)
     built = f"{registry.host}/built"
@@ -157,10 +157,27 @@ def runner(machine: SystemdMachine) -> Iterator[Runner]:
 
 
 @pytest.mark.needs("sudo", "setpriv", "node")
-def test_the_action_chooses_docker_and_warns_that_mirrors_do_not_apply(
+def test_the_action_runs_only_the_images_of_docker_that_were_loaded(runner: Runner) -> None:
+    machine = runner.machine
+    (runner.home / "image.tar").write_bytes(busybox_archive())
+    client = json.loads(machine.run("kubectl", "version", "--client", "-o=json"))["clientVersion"]
+    result = runner.action("main", kubectl_version=client["gitVersion"])
+    assert result.returncode == 0, result.stdout + result.stderr
+    runner.step(f"""
+        docker load --input=image.tar
+        docker commit $(docker create {IMAGE} httpd -f) localhost:1/shop:1""")
+    machine.kubectl("run", "forgotten", "--image=localhost:1/shop:1", NO_GRACE)
+    until(lambda: "Failed" in event_reasons(machine, "forgotten"))
+    runner.step("kind load docker-image localhost:1/shop:1 --name=chart-testing")
+    assert "Pulling" not in run_pod(machine, "loaded", "localhost:1/shop:1")
+
+
+@pytest.mark.needs("sudo", "setpriv", "node")
+def test_the_action_on_docker_warns_that_mirrors_do_not_apply(
     runner: Runner, registry: ImageRegistry
 ) -> None:
     machine = runner.machine
+    machine.env["PYBERNETES_KIND_RUNTIME"] = "docker"
     (runner.home / "kind.yaml").write_text(KIND_CONFIG.format(registry=registry.host))
     (runner.home / "image.tar").write_bytes(busybox_archive())
     client = json.loads(machine.run("kubectl", "version", "--client", "-o=json"))["clientVersion"]
@@ -175,10 +192,10 @@ def test_the_action_chooses_docker_and_warns_that_mirrors_do_not_apply(
     runner.step(f"""
         docker load --input=image.tar
         container=$(docker create {IMAGE} httpd -f)
-        docker commit $container localhost:1/shop
+        docker commit $container localhost:1/shop:1
         docker rm $container
-        kind load docker-image localhost:1/shop --name=chart-testing""")
-    assert "Pulling" not in run_pod(machine, "loaded", "localhost:1/shop")
+        kind load docker-image localhost:1/shop:1 --name=chart-testing""")
+    assert "Pulling" not in run_pod(machine, "loaded", "localhost:1/shop:1")
 
     registry.logins = {"jo:secret"}
     private = registry.add("app:1", image(busybox(), Env=["PATH=/bin"], Cmd=["sleep", "600"]))

@@ -1,4 +1,4 @@
-"""A node that fails looks the same on a strict cluster as on Kubernetes with two kubelets.
+"""A node that fails looks the same on our cluster as on Kubernetes with two kubelets.
 
 Both clusters take the same steps at the same time, and each must show what this file expects. So a
 failure of `ReferenceNodes` means that the expectation is wrong.

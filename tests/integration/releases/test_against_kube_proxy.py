@@ -1,4 +1,4 @@
-"""Clients of a Service see the same on a strict cluster as behind kube-proxy."""
+"""Clients of a Service see the same on our cluster as behind kube-proxy."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -9,9 +9,6 @@ from tests.support.traffic_differential import compare
 from tests.support.traffic_differential.histories import THEMES
 
 pytestmark = [pytest.mark.needs(*compare.REQUIREMENTS), pytest.mark.timeout(600)]
-
-ONE_POD_REFUSES = 50
-"""A seed whose first fault is that one of three ready backends does not listen."""
 
 
 def reports_on(seeds, kind):
@@ -26,7 +23,7 @@ def reports_on(seeds, kind):
 @pytest.mark.parametrize(
     "kind",
     [
-        "strict",
+        "root",
         pytest.param(
             "rootless", marks=pytest.mark.needs("setpriv", "newuidmap", "user-namespaces")
         ),
@@ -35,11 +32,3 @@ def reports_on(seeds, kind):
 def test_a_history_of_each_theme_is_equal(kind):
     differing = reports_on(range(len(THEMES)), kind)
     assert not differing, "\n".join(differing)
-
-
-def test_a_default_cluster_differs_as_it_hides_a_pod_that_refuses():
-    [report] = reports_on([ONE_POD_REFUSES], "default")
-    lines = report.splitlines()
-    first = next(index for index, line in enumerate(lines) if "other outcomes" in line)
-    assert "refused" in lines[first - 1]
-    assert "refused" not in lines[first]

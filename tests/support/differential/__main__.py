@@ -90,7 +90,7 @@ def main() -> int:
     parser.add_argument(
         "--cluster",
         choices=traffic.CLUSTERS,
-        default="strict",
+        default="root",
         help="for traffic: what to compare with the reference",
     )
     arguments = parser.parse_args()

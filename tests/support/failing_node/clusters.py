@@ -49,10 +49,10 @@ class TwoNodes(Side):
 
 
 class OurNodes(Ours, TwoNodes):
-    """A strict cluster on one machine."""
+    """Our cluster on one machine."""
 
     def __init__(self, *, is_rootless: bool = False) -> None:
-        super().__init__("--strict", "--nodes=2", is_rootless=is_rootless)
+        super().__init__("--nodes=2", is_rootless=is_rootless)
 
     def install(self, lab: Lab, name: str, stack: ExitStack) -> None:
         super().install(lab, name, stack)

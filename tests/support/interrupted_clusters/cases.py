@@ -49,7 +49,7 @@ class Case:
 
     seed: int
     mode: Mode
-    is_strict: bool
+    has_short_waits: bool
     has_images: bool
     nodes: int
     stores: int
@@ -67,12 +67,10 @@ class Case:
     def flags(self) -> list[str]:
         """The flags of `up`, other than `--nodes`."""
         flags = ["--runtime=process", f"--stores={self.stores}"]
-        if self.is_strict:
-            return [*flags, "--strict"]
-        if self.mode is Mode.TRACED:
-            return [*flags, "--full"]
-        if self.mode is Mode.ISOLATED:
-            flags.append("--rootless-network=isolated")
+        if self.has_short_waits:
+            flags.append("--no-strict")
+        if self.mode is Mode.HOST_NETWORK:
+            flags.append("--rootless-network=host")
         return [*flags, "--images=always" if self.has_images else "--images=never"]
 
     def __str__(self) -> str:
@@ -97,13 +95,13 @@ def draw(seed: int) -> Case:
     if not has_pod_networks:
         activities.remove(Activity.NODE_FAULT)
     activity = rng.choice(activities)
-    is_strict = has_pod_networks and rng.random() < 0.15
+    has_short_waits = has_pod_networks and rng.random() < 0.15
     has_two_nodes = activity is Activity.NODE_FAULT or rng.random() < 0.25
-    needs_images = is_strict or mode is Mode.TRACED or activity is Activity.BUILD
+    needs_images = has_short_waits or mode is Mode.TRACED or activity is Activity.BUILD
     return Case(
         seed=seed,
         mode=mode,
-        is_strict=is_strict,
+        has_short_waits=has_short_waits,
         has_images=needs_images or rng.random() < 0.5,
         nodes=2 if has_two_nodes else 1,
         stores=3 if rng.random() < 0.1 else 1,

@@ -1,4 +1,4 @@
-"""The differential test of traffic: a strict cluster beside Kubernetes with kube-proxy.
+"""The differential test of traffic: our cluster beside Kubernetes with kube-proxy.
 
 A seed generates a history (`histories.py`): steps that change a Service and its pods, and steps in
 which a client uses it (`steps.py`). Each cluster plays the history at its own pace (`player.py`),

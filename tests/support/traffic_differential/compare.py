@@ -19,12 +19,11 @@ from .verdicts import verdict_on
 
 REQUIREMENTS = ("root", "kubelet", "coredns", "busybox")
 CLUSTERS: dict[str, Callable[[], Side]] = {
-    "strict": lambda: Ours("--strict"),
-    "rootless": lambda: Ours("--strict", is_rootless=True),
-    "default": lambda: Ours("--full"),
+    "root": Ours,
+    "rootless": lambda: Ours(is_rootless=True),
     "reference": Reference,
 }
-"""What can be compared with the reference. The last two test the comparison itself."""
+"""What can be compared with the reference. The last one tests the comparison itself."""
 CONCURRENCY = 16
 """A history mostly waits. Each needs up to five pods, and our node admits 110."""
 
@@ -64,7 +63,7 @@ class Performance:
 
 
 def run(
-    seeds: Iterable[int], directory: Path, report: Callable[[str], object], kind: str = "strict"
+    seeds: Iterable[int], directory: Path, report: Callable[[str], object], kind: str = "root"
 ) -> int:
     """Report on each seed; return how many differ. `kind` is a key of `CLUSTERS`."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
