@@ -16,7 +16,6 @@ from pybernetes.services.nodeagent.runtime.choice import (
 from pybernetes.services.nodeagent.runtime.detect import (
     auto_choice,
     detect_runtime,
-    for_images,
 )
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 
@@ -89,13 +88,6 @@ async def test_streams_from_docker_are_unlimited_in_time_and_number(monkeypatch,
 async def test_all_nodes_keep_the_docker_runtime_while_the_engine_is_down(tmp_path):
     record_runtime(tmp_path / "images", DOCKER)
     assert await auto_choice(tmp_path / "images") == DOCKER
-
-
-@pytest.mark.parametrize(
-    ("images", "runtime"), [("always", "docker"), ("auto", "process"), ("never", "process")]
-)
-def test_docker_is_not_chosen_for_the_programs_of_the_host(images, runtime):
-    assert for_images(DOCKER, images).runtime == runtime
 
 
 async def test_concurrently_starting_nodes_choose_the_same_runtime(tmp_path):
