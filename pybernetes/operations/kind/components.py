@@ -27,6 +27,7 @@ FIXED_FIELDS = (
     "bind_address",
     "secure_port",
     "service_cidr",
+    "strict",
     "etcd_servers",
     "etcd_ca",
     "etcd_cert",
