@@ -26,7 +26,10 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("up --scheduler-config=~no-such-user/c", "cannot determine the home directory"),
         ("protos ~no-such-user", "cannot determine the home directory"),
         ("up --scheduler-config=missing.yaml", "missing.yaml: No such file or directory"),
-        ("up --runtime=cri --rootless-network=host --cri-socket=/no/such.sock", "no container runtime at --cri-socket"),
+        (
+            "up --runtime=cri --rootless-network=host --cri-socket=/no/such.sock",
+            "no container runtime at --cri-socket",
+        ),
         (f"up --owner={2**70}", "there is no such process"),
         # Without --data-dir, a second line would name any cluster that another user is running.
         ("token --data-dir=home", "there is no cluster in"),
