@@ -32,7 +32,7 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
     # The node agents also run inside the holder's namespaces, in order to be root. Real root, who
-    # has created the cluster without privileges, would lose all other user IDs there.
+    # has once created the cluster without privileges, does not need that.
     has_agents = spec.is_rootless_full and not preflight.is_privileged()
     settings = {"pods": networks.private_pod_cidr(spec), "has_agents": has_agents}
     if spec.has_node_networks:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pybernetes.formats import proc_files
 
-from . import namespaces
+from . import capabilities, namespaces
 from .libc import libc
 
 ID_MAX = (1 << 32) - 2
@@ -31,6 +31,7 @@ def enter_own() -> None:
 
     Root is mapped to the current user. IDs from 1 up are mapped to the user's subordinate IDs
     (subuid(5)) by newuidmap and newgidmap. If that fails, root is the namespace's only user.
+    Real root keeps all IDs.
     """
     outer = Ids(os.geteuid(), os.getegid())
     parent_socket, child_socket = socket.socketpair()
@@ -52,9 +53,21 @@ def enter_own() -> None:
 
 def _map_subordinate_ids(pid: int, user: Ids) -> bool:
     """Write both ID maps of a process; return whether that worked."""
+    if user.uid == 0 and capabilities.has(capabilities.SYS_ADMIN):
+        _map_ids_to_themselves(pid)
+        return True
     if not map_ids("newuidmap", pid, user.uid, subordinate_ids(SUBUID, user)):
         return False
     return map_ids("newgidmap", pid, user.gid, subordinate_ids(SUBGID, user))
+
+
+def _map_ids_to_themselves(pid: int) -> None:
+    """Give a process's namespace every ID of this one, as only real root can."""
+    for name in ("uid_map", "gid_map"):
+        with open(f"/proc/self/{name}") as own_map:
+            ranges = proc_files.parse_id_map(own_map.read())
+        with open(f"/proc/{pid}/{name}", "w") as new_map:
+            new_map.writelines(f"{ids.first} {ids.first} {ids.length}\n" for ids in ranges)
 
 
 def last_ids(pid: int | str = "self") -> Ids:

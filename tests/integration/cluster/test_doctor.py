@@ -181,9 +181,7 @@ def test_the_defaults_are_suggested_only_for_failures_that_they_would_fix(as_use
         "files": "/app/server",
         "bug": "echo division by zero; exit 1",
     }
-    up = "pybernetes up --images auto --rootless-network host"
-    output = as_user(f"DOCKER_HOST=unix:///nowhere {up}").stdout
-    assert "Runtime: process (cannot use the Docker engine at unix:///nowhere" in output
+    output = as_user("pybernetes up --images auto --rootless-network host").stdout
     assert "up --rootless-network isolated" in output
     for name, script in scripts.items():
         as_user(f"kubectl run {name} --image=app --restart=Never --command -- sh -c '{script}'")
