@@ -336,7 +336,7 @@ class Clusters:
 
     def _stop(self, spec: ClusterSpec) -> None:
         """Stop a cluster of separate processes. Its images stay if later clusters need them."""
-        _stop(spec)
+        _stop_processes(spec)
         if self._images.are_in(spec.image_store):
             self._stopped_with_images.append(spec)
         else:
@@ -415,7 +415,7 @@ def _import_client() -> None:
         import_module(f"pybernetes.{module}")
 
 
-def _stop(spec: ClusterSpec) -> None:
+def _stop_processes(spec: ClusterSpec) -> None:
     """Stop a cluster of separate processes, and check that no mount is left in its directory.
 
     The supervisor normally cleans up when it is stopped. Only if it does not is `pybernetes down`

@@ -1,8 +1,8 @@
 """The images that a pytest run has built or loaded, which each of its clusters gets.
 
 An image is built or loaded once, for one cluster. The others get a copy from that cluster's image
-store, because the files and the tags that it came from may have changed since. Commands do all the
-work: it forks, which is not safe in a process that has threads.
+store, because the files and the tags that it came from may have changed since. Other processes do
+the work, because it needs forks, which are not safe in a process that has threads.
 """
 
 import os
