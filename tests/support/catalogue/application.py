@@ -130,7 +130,12 @@ class Application:
         self.wait_until(lambda: any(map(pod_states.is_running, self.pods(app))))
 
     def expect_ready(self, app: str, replicas: int = 1) -> None:
-        self._expect_pods(app, replicas, pod_states.is_ready)
+        def is_ready(pod: Json) -> bool:
+            if pod["spec"]["restartPolicy"] == "Never":  # it may have been evicted already
+                _require_alive(pod)
+            return pod_states.is_ready(pod)
+
+        self._expect_pods(app, replicas, is_ready)
 
     def expect_success(self, app: str) -> None:
         """Expect the container `main` to exit with 0."""
@@ -138,16 +143,10 @@ class Application:
 
     def expect_healthy(self, app: str, for_s: float) -> None:
         """Expect no container to end, even with exit code 0."""
-
-        def is_alive(pod: Json) -> bool:
-            if pod["status"]["phase"] == "Succeeded":
-                raise Failure("the pod has succeeded")
-            return True
-
         deadline_s = time.monotonic() + for_s
         while time.monotonic() < deadline_s:
             time.sleep(POLL_S)
-            self._expect_pods(app, 1, is_alive)
+            self._expect_pods(app, 1, _require_alive)
 
     def _expect_pods(self, app: str, count: int, is_done: Callable[[Json], bool]) -> None:
         blocked_since_s: dict[str, float] = {}
@@ -270,3 +269,10 @@ class Application:
     def _ask_client(self, verb: str, service: str, path: str = "") -> Any:
         address = self.get("Service", service)["spec"]["clusterIP"]
         return self._session.request("GET", f"{CLIENT}/{verb}/{address}{path}")
+
+
+def _require_alive(pod: Json) -> bool:
+    """Return True, or raise Failure for a pod that has ended with exit code 0."""
+    if pod["status"]["phase"] == "Succeeded":
+        raise Failure("the pod has succeeded")
+    return True
