@@ -36,7 +36,7 @@ def error(tmp_path, monkeypatch, capsys):
         ("up --etcd-cafile ca.crt", "--etcd-cafile is not supported"),
         ("up --docker-login", "--docker-login is not supported"),
         ("up --stores 2", "--stores: Invalid value: 2"),
-        ("up` without Docker", "the docker command is not installed"),
+        ("up --full", "the docker command is not installed"),
         ("restore file --machine-name a", "--machine-name is not supported"),
         ("restore s3://bucket/key", "cannot read from S3"),
         ("env --store", "--store is not supported"),
