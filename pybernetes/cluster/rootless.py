@@ -16,7 +16,7 @@ from pybernetes.linux.process_title import set_process_title
 from pybernetes.linux.removal import remove_tree
 from pybernetes.linux.rootless_network import FAILURE, SETTINGS, SOCKET, RootlessNetwork
 
-from . import forks, networks, preflight, programs, run_dir, titles
+from . import forks, networks, programs, run_dir, titles
 from .plan import NETWORK, Process
 from .spec import ClusterSpec
 
@@ -31,10 +31,8 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     """
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
-    # The node agents also run inside the holder's namespaces, in order to be root. Real root, who
-    # has once created the cluster without privileges, does not need that.
-    has_agents = spec.is_rootless_full and not preflight.is_privileged()
-    settings = {"pods": networks.private_pod_cidr(spec), "has_agents": has_agents}
+    # The node agents also run inside the holder's namespaces, in order to be root.
+    settings = {"pods": networks.private_pod_cidr(spec), "has_agents": spec.is_rootless_full}
     if spec.has_node_networks:
         settings["nodes"] = spec.pod_cidr
     replace_file(spec.run / SETTINGS, json.dumps(settings).encode(), fsync=False)
