@@ -29,7 +29,7 @@ PODS_PER_NODE = 20
 
 async def real(cluster: LocalCluster) -> None:
     """Create pods that each need a whole node, one after the other."""
-    container = {"name": "main", "image": "none", "command": ["sleep", "900"]}
+    container = {"name": "main", "image": "shell:1", "command": ["sleep", "900"]}
     spec = {"containers": [{**container, "resources": {"requests": {"cpu": "1"}}}]}
     async with connect(cluster.kubeconfig) as client:
 

@@ -52,7 +52,7 @@ def new_cluster(programs: Path) -> Iterator[tuple[LocalCluster, float]]:
     with tempfile.TemporaryDirectory() as directory:
         started_s = time.perf_counter()
         program = programs / "pybernetes"
-        cluster = LocalCluster(Path(directory, "c"), images="always", program=program)
+        cluster = LocalCluster(Path(directory, "c"), program=program, loads_shell=False)
         with running(cluster):
             yield cluster, started_s
 

@@ -52,7 +52,7 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as scratch:
             first, *others = (
                 LocalCluster(
-                    Path(scratch, f"c{number}"), stores=stores, nodes=nodes, images="always"
+                    Path(scratch, f"c{number}"), stores=stores, nodes=nodes, loads_shell=False
                 )
                 for number in range(1 + STARTS)
             )
@@ -98,7 +98,7 @@ def measure(title: str, cluster: LocalCluster) -> None:
         memory = cluster.memory_mib()
         summary = ", ".join(f"{name} {mib:.0f}" for name, mib in memory.items())
         print(f"{title}: PSS in MiB: {summary}; in all {sum(memory.values()):.0f}")
-        provide_python_image(cluster.data_dir, cluster.runtime)
+        provide_python_image(cluster)
         one_by_one = [start_latency_s(cluster, f"one-{i}") * 1e3 for i in range(PODS)]
         record_cluster(f"pod start, {title}", "ms", one_by_one)
         cluster.kubectl("delete", "pods", "--all", "--wait=false")

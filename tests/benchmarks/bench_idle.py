@@ -155,10 +155,10 @@ def main() -> None:
     print(f"# {interpreter.machine()}")
     with (
         tempfile.TemporaryDirectory() as scratch,
-        running(LocalCluster(Path(scratch, "cluster"), images="always")) as cluster,
+        running(LocalCluster(Path(scratch, "cluster"))) as cluster,
         kubernetes(Path(program)) as (plane, theirs),
     ):
-        provide_python_image(cluster.data_dir, cluster.runtime)
+        provide_python_image(cluster)
         for side in (cluster, plane):
             side.kubectl("create", "-f", "-", stdin=manifests())
         act_as_kubelet(plane)

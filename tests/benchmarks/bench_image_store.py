@@ -108,7 +108,7 @@ def two_clusters(scratch: Path, path: Path) -> Iterator[tuple[str, float]]:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=scratch)))
         os.environ[VARIABLE] = str(directory / "images")
         for name in ("first", "second"):
-            cluster = LocalCluster(directory / name, images="always")
+            cluster = LocalCluster(directory / name, loads_shell=False)
             stack.callback(cluster.down, purge=True)
             before = usage.of_directory(directory).bytes
             up_s, load_s, pod_s = until_running_s(cluster, path)

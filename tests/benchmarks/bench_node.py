@@ -29,9 +29,9 @@ def main() -> None:
     runtimes = ["process"] + (["docker"] if asyncio.run(DockerRuntime.is_available()) else [])
     with tempfile.TemporaryDirectory() as scratch:
         for runtime in runtimes:
-            cluster = LocalCluster(Path(scratch) / runtime, runtime=runtime, images="always")
+            cluster = LocalCluster(Path(scratch) / runtime, runtime=runtime)
             with running(cluster):
-                provide_python_image(cluster.data_dir, runtime)
+                provide_python_image(cluster)
                 asyncio.run(measure(cluster))
 
 

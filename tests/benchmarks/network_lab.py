@@ -80,7 +80,7 @@ class Lab:
         marker = f"{self.spec.bridge}-{name}"
         command = ["sh", "-c", "sleep infinity; :", marker]
         spec = {
-            "containers": [{"name": "main", "image": "idle", "command": command}],
+            "containers": [{"name": "main", "image": "shell:1", "command": command}],
             "terminationGracePeriodSeconds": 0,
         }
         pods = "/api/v1/namespaces/default/pods"

@@ -14,7 +14,7 @@ from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.image_registry import ImageRegistry
 from tests.support.kubectl_session import Session
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster, run, with_images
 from tests.support.local_containerd import local_containerd
 from tests.support.machines.lab import Lab
 from tests.support.python_image import ensure_python_image, provide_python_image
@@ -65,20 +65,23 @@ def cluster(
     """
     stores = 3 if request.param == "process" else 1
     with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
-        provide_python_image(up.spec.data_dir, request.param)
-        yield LocalCluster.of(up.spec)
+        local = LocalCluster.of(up.spec)
+        provide_python_image(local)
+        yield local
 
 
 @pytest.fixture(scope="session")
-def pyb_cluster(pyb_factory: Clusters) -> Cluster:
-    """The shared cluster. Its pods run the host's programs, so that the tests need no registry."""
-    return pyb_factory.in_processes(images="never")
+def pyb_cluster(pyb_cluster: Cluster) -> Cluster:
+    """The shared cluster, with the shell image."""
+    return with_images(pyb_cluster)
 
 
 @pytest.fixture(scope="session")
 def small_cluster(pyb_cluster: Cluster, kubectl: None) -> LocalCluster:
-    """A cluster with one store member and one node that uses the process runtime."""
-    return LocalCluster.of(pyb_cluster.spec)
+    """The shared cluster, which has one node, with the Python image too."""
+    local = LocalCluster.of(pyb_cluster.spec)
+    provide_python_image(local)
+    return local
 
 
 @pytest.fixture(scope="session")
@@ -103,6 +106,7 @@ def transport_clusters(
             instance = LocalCluster(directory, stores=stores, transport=transport)
             run(*instance.up_command, env=without_ngh2 if transport == "grpcio" else None)
             stack.callback(instance.down)
+            provide_python_image(instance)
             return instance
 
         yield cluster_on

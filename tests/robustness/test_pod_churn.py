@@ -17,7 +17,7 @@ def test_pod_churn_with_agent_crashes_leaks_nothing(
     runtime: str, kubectl: None, tmp_path: Path
 ) -> None:
     churn = Churn(pods=24, concurrency=12, kill_every_s=1.0)
-    with running(LocalCluster(tmp_path / "cluster", runtime=runtime, images="always")) as cluster:
+    with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
     assert (outcome.leaked, outcome.failures, outcome.restarts) == ([], [], 0)
     assert outcome.kills > 0

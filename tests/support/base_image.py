@@ -4,8 +4,6 @@ It has this Python, pip, the host's shell tools, and wheels repacked from this e
 """
 
 import io
-import json
-import shutil
 import sys
 import tarfile
 import zipfile
@@ -16,9 +14,8 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
-from examples.demo_image import shared_libraries
-
-from .image_layers import Entry, folder, layer
+from .image_layers import Entry, folder, host_programs, layer
+from .machines import docker
 from .machines.systemd_machine import SystemdMachine
 from .python_image import python_layer
 
@@ -73,37 +70,24 @@ os.execvp("runc", ["runc", *sys.argv[1:]])
 
 def start_docker(machine: SystemdMachine) -> None:
     """Start a Docker Engine that runs privileged containers and has the image NAME."""
-    machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
     machine.env["DOCKER_BUILDKIT"] = "0"  # BuildKit needs a plugin
     runc = machine.directory / "runc"
-    settings = machine.directory / "daemon.json"
     runc.write_text(RUNC)
     runc.chmod(0o755)
-    runtimes = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}
-    settings.write_text(json.dumps(runtimes))
-    machine.run(
-        "systemd-run",
-        "--unit=docker",
-        "--service-type=notify",
-        "--property=Delegate=yes",
-        "dockerd",
-        f"--data-root={machine.directory}/docker",
-        f"--config-file={settings}",
-        "--exec-opt=native.cgroupdriver=cgroupfs",
-    )
-    write(base := machine.directory / "base.tar")
+    settings = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}
+    docker.start_docker(machine, settings)
+    base = machine.directory / "base.tar"
+    write(base)
     changes = [f"--change=ENV {each}" for each in ENV]
     machine.run("docker", "import", *changes, base, NAME)
 
 
 def write(file: Path) -> None:
     """Write the image's files as an archive for `docker import`."""
-    programs = {name: Path(shutil.which(name) or name) for name in PROGRAMS}
-    files = {f"bin/{name}": path for name, path in programs.items()}
-    files |= {each[1:]: Path(each) for each in shared_libraries([*programs.values()])}
-    files |= {str(each.with_name(name))[1:]: each for name in LIBRARIES for each in [_find(name)]}
+    files = {str(each.with_name(name))[1:]: each for name in LIBRARIES for each in [_find(name)]}
     files |= {f"pip/{name}": path for name, path in _files(distribution("pip")).items()}
-    entries = [Entry(name, path.read_bytes(), mode=0o755) for name, path in files.items()]
+    entries = [*host_programs(*PROGRAMS)]
+    entries += [Entry(name, path.read_bytes(), mode=0o755) for name, path in files.items()]
     entries += [_wheel(each) for each in _with_dependencies(["hatchling", "pybernetes"])]
     entries += [Entry("etc/pip.conf", PIP_CONF), folder("root")]
     entries += [Entry("etc/passwd", b"root:x:0:0::/root:/bin/sh\n")]

@@ -1,12 +1,18 @@
 """Images of Debian's PostgreSQL, Redis and other programs, with the official images' users."""
 
-import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
-from examples.demo_image import shared_libraries
-
-from .image_layers import Entry, archive, busybox, folder, layer, link
+from .image_layers import (
+    Entry,
+    archive,
+    busybox,
+    folder,
+    host_file,
+    host_libraries,
+    host_programs,
+    layer,
+    link,
+)
 from .requirements import POSTGRESQL
 
 APPLETS = ("chmod", "chown", "ip", "mkdir", "wget")
@@ -31,9 +37,9 @@ def postgres() -> bytes:
     shared = Path("/usr/share/postgresql", home.name)
     data = [each for each in shared.rglob("*") if each.is_file() and "man" not in each.parts]
     files = layer(
-        *(_copy(each) for each in (*programs, *data)),
-        *_libraries(programs),
-        *_programs("setpriv"),
+        *(host_file(each) for each in (*programs, *data)),
+        *host_libraries(programs),
+        *host_programs("setpriv"),
         Entry("etc/passwd", ACCOUNTS.replace(b"server", b"postgres")),
         Entry("entrypoint", POSTGRES_ENTRYPOINT, mode=0o755),
         folder("usr/share/zoneinfo"),
@@ -44,15 +50,15 @@ def postgres() -> bytes:
 
 
 def redis() -> bytes:
-    files = layer(*_programs("redis-server", "redis-cli"), folder("data", owner=999))
+    files = layer(*host_programs("redis-server", "redis-cli"), folder("data", owner=999))
     config = {"Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}}}
     return archive("redis:7", *_base(), files, Env=["PATH=/bin"], **config)
 
 
 def alertmanager() -> bytes:
     files = layer(
-        *_programs("prometheus-alertmanager"),
-        *(_copy(each) for each in Path("/usr/share/prometheus/alertmanager").glob("*.tmpl")),
+        *host_programs("prometheus-alertmanager"),
+        *(host_file(each) for each in Path("/usr/share/prometheus/alertmanager").glob("*.tmpl")),
         Entry("etc/alertmanager.yml", b"{route: {receiver: none}, receivers: [{name: none}]}"),
         folder("alertmanager", owner=65534),
     )
@@ -64,7 +70,7 @@ def alertmanager() -> bytes:
 def write_context(directory: Path, *programs: str) -> None:
     """Write the context of a build whose image has a shell and these programs of the host."""
     directory.mkdir()
-    layers = (*_base(), layer(*_programs(*programs)))
+    layers = (*_base(), layer(*host_programs(*programs)))
     lines = ["FROM scratch", "ENV PATH=/bin"]
     for number, content in enumerate(layers):
         (directory / f"{number}.tar").write_bytes(content)
@@ -75,17 +81,3 @@ def write_context(directory: Path, *programs: str) -> None:
 def _base() -> tuple[bytes, bytes]:
     links = (link(f"bin/{name}", "busybox") for name in APPLETS)
     return busybox(), layer(*links, folder("tmp", 0o1777), Entry("etc/passwd", ACCOUNTS))
-
-
-def _programs(*names: str) -> Iterator[Entry]:
-    paths = [Path(str(shutil.which(each))) for each in names]
-    yield from (Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in paths)
-    yield from _libraries(paths)
-
-
-def _libraries(programs: list[Path]) -> Iterator[Entry]:
-    return (_copy(Path(each)) for each in sorted(shared_libraries(programs)))
-
-
-def _copy(path: Path) -> Entry:
-    return Entry(str(path).lstrip("/"), path.read_bytes(), mode=0o755)

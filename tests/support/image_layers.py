@@ -7,11 +7,12 @@ import json
 import os
 import shutil
 import tarfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import field
 from pathlib import Path
 from typing import Any
 
+from examples.demo_image import shared_libraries
 from pybernetes.formats.platforms import go_architecture
 from pybernetes.primitives.dataclass import dataclass
 
@@ -67,6 +68,23 @@ def layer(*entries: Entry) -> bytes:
     return archive.getvalue()
 
 
+def host_file(path: Path) -> Entry:
+    """Return a copy of a file of the host, at the same path."""
+    return Entry(str(path).lstrip("/"), path.read_bytes(), mode=0o755)
+
+
+def host_libraries(programs: list[Path]) -> Iterator[Entry]:
+    """Yield the shared libraries that programs of the host link."""
+    return (host_file(Path(each)) for each in sorted(shared_libraries(programs)))
+
+
+def host_programs(*names: str | Path) -> Iterator[Entry]:
+    """Yield programs of the host in /bin, and their shared libraries."""
+    paths = [Path(shutil.which(name) or name) for name in names]
+    yield from (Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in paths)
+    yield from host_libraries(paths)
+
+
 def busybox_program() -> Path:
     """Return the busybox on the PATH."""
     if (path := shutil.which("busybox")) is None:
@@ -120,10 +138,10 @@ def image(
     return Image(_json(tree), tuple(packed) or tuple(gzip.compress(each, 1) for each in layers))
 
 
-def archive(name: str, *layers: bytes, **config: Any) -> bytes:
+def archive(name: str, *layers: bytes, aliases: Iterable[str] = (), **config: Any) -> bytes:
     """Return an image of these layers as `docker save` writes it."""
     files = {f"{number}.tar": each for number, each in enumerate(layers)}
-    manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(files)}]
+    manifest = [{"Config": "config.json", "RepoTags": [name, *aliases], "Layers": list(files)}]
     files["config.json"] = image(*layers, packed=layers, **config).config
     files["manifest.json"] = _json(manifest)
     return layer(*(Entry(path, content) for path, content in files.items()))

@@ -14,15 +14,17 @@ from typing import Any, Self
 
 from pybernetes.client.settle import Components, components
 from pybernetes.cluster import plan, run_dir
+from pybernetes.cluster.settings import DEFAULTS
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
 from pybernetes.operations import activity
 from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.pytest import Cluster
 from pybernetes.pytest.clusters import DEFAULT_RUNTIME
 from pybernetes.testing.ports import free_port
 
-from . import forked
+from . import forked, shell_image
 
 PYBERNETES = forked.PYBERNETES
 COMMAND_TIMEOUT_S = 120
@@ -40,18 +42,32 @@ class LocalCluster:
     simulated_nodes: int = 0
     transport: str = ""
     """The transport; empty selects the default of `pybernetes up`."""
-    images: str = "never"
-    """Docker and CRI runtimes always use images."""
+    images: str = DEFAULTS.images
     program: Path = PYBERNETES
+    loads_shell: bool = True
+    """Whether `up` gives a new cluster of the process runtime the shell image."""
 
     @classmethod
     def of(cls, spec: ClusterSpec) -> Self:
         """Return a handle for an existing cluster."""
-        return cls(spec.data_dir, spec.stores, spec.nodes, spec.runtime, spec.api_port)
+        return cls(
+            spec.data_dir, spec.stores, spec.nodes, spec.runtime, spec.api_port, images=spec.images
+        )
 
     def up(self) -> str:
         """Start the cluster; return the command's output. Raises AssertionError on failure."""
-        return run(*self.up_command)
+        is_new = not (self.data_dir / "cluster.json").exists()
+        output = run(*self.up_command)
+        runs_images = self.nodes and self.runtime == "process" and self.images != "never"
+        if is_new and runs_images and self.loads_shell:
+            self.load(shell_image.archive())
+        return output
+
+    def load(self, archive: bytes) -> None:
+        """Give the nodes an image."""
+        with tempfile.NamedTemporaryFile(suffix=".tar") as file:
+            Path(file.name).write_bytes(archive)
+            run(self.program, "load", *self._data_dir_flag, file.name)
 
     @property
     def up_command(self) -> tuple[str | Path, ...]:
@@ -64,7 +80,7 @@ class LocalCluster:
             f"--nodes={self.nodes}",
             f"--runtime={self.runtime}",
             f"--api-port={self.api_port}",
-            *([] if self.runtime in ("docker", "cri") else [f"--images={self.images}"]),
+            f"--images={self.images}",
             *([f"--simulated-nodes={self.simulated_nodes}"] if self.simulated_nodes else []),
             *([f"--transport={self.transport}"] if self.transport else []),
         )
@@ -164,6 +180,17 @@ class LocalCluster:
     def watch(self, *arguments: str) -> Lines:
         """Run kubectl in the background and read its lines (`get -w`, `logs -f`)."""
         return Lines(["kubectl", *arguments], self.environment)
+
+
+def with_images(cluster: Cluster, *archives: bytes) -> Cluster:
+    """Give a cluster of the pytest plugin the shell image and these others; return the cluster.
+
+    Unlike `pyb.load`, this leaves the run's other clusters without them.
+    """
+    assert cluster.spec is not None
+    for archive in (shell_image.archive(), *archives):
+        LocalCluster.of(cluster.spec).load(archive)
+    return cluster
 
 
 def memory_mib(pid: int, field: str = "Pss") -> float:

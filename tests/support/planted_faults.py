@@ -1,12 +1,12 @@
 """Plants the faults that `pybernetes why` and the console must find, on a local cluster.
 
-    with running(LocalCluster(directory, images="auto")) as cluster:
+    with running(LocalCluster(directory)) as cluster:
         deploy_storefront(cluster)
         with planted(cluster, "crash-loop", "quota"):  # without names: all of FAULTS
             ...
 
-It needs root, kubectl and the process runtime. `image-pull` needs `images="auto"`, and `oom-kill`
-writable cgroups. The image registry and the webhook are threads of this process, on loopback.
+It needs root, kubectl and the process runtime. `oom-kill` needs writable cgroups. The image
+registry and the webhook are threads of this process, on loopback.
 """
 
 import base64
@@ -24,6 +24,7 @@ from tests.support.waiting import until
 from . import shop
 from .image_registry import ImageRegistry
 from .local_cluster import LocalCluster
+from .python_image import python_archive
 from .webhook_server import WebhookServer
 
 POLL_S = 0.5
@@ -74,8 +75,6 @@ def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
     The objects remain after the context exits, but the registry and the webhook stop.
     """
     faults = {name: FAULTS[name] for name in names or FAULTS}
-    if "image-pull" in faults and cluster.spec.images == "never":
-        raise ValueError('image-pull needs a cluster with images="auto"')
     with ExitStack() as stack:
         registry = stack.enter_context(ImageRegistry())
         namespaces = sorted({each.namespace for each in faults.values()})
@@ -92,6 +91,8 @@ def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
 
 def _apply(cluster: LocalCluster, objects: Sequence[Json]) -> None:
     manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+    if images := set(shop.OWN_IMAGE.findall(manifest)):
+        cluster.load(python_archive(*images))
     cluster.kubectl("apply", "--validate=false", "-f", "-", stdin=manifest)
 
 

@@ -99,7 +99,7 @@ async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
     """Churn pods on a running single-node cluster, then delete all pods."""
     outcome = Outcome()
     finished = asyncio.Event()
-    await asyncio.to_thread(provide_python_image, cluster.data_dir, cluster.runtime)
+    await asyncio.to_thread(provide_python_image, cluster)
     async with pods_of(cluster) as pods, asyncio.TaskGroup() as background:
         await _start_steady_pods(pods)
         await asyncio.to_thread(_wait_until_reached, cluster)
@@ -221,9 +221,7 @@ def main() -> int:
         seed=arguments.seed,
     )
     with tempfile.TemporaryDirectory() as scratch:
-        cluster = LocalCluster(
-            Path(scratch) / "cluster", runtime=arguments.runtime, images="always"
-        )
+        cluster = LocalCluster(Path(scratch) / "cluster", runtime=arguments.runtime)
         with running(cluster):
             started_s = time.monotonic()
             outcome = asyncio.run(run(cluster, churn))

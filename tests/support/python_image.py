@@ -1,24 +1,25 @@
-"""Builds an image with Python, for tests on machines without a registry."""
+"""Builds an image with Python and a shell, for tests on machines without a registry."""
 
 import io
 import shutil
 import subprocess
 import tarfile
-import tempfile
+from functools import cache
 from pathlib import Path
 
 from examples.demo_image import ENV as ENV
 from examples.demo_image import add_python
-from pybernetes.operations.faults import service_faults
 
-from .image_layers import APPLETS, archive
+from . import image_layers, shell_image
+from .image_layers import Entry, layer, link
+from .local_cluster import LocalCluster
 
 IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
 
 
 def ensure_python_image() -> None:
-    """Build the image from the running Python and busybox, unless Docker already has it."""
+    """Build the image in Docker, unless it is there already."""
     exit_code = subprocess.run(
         ["docker", "image", "inspect", IMAGE], capture_output=True, check=False
     ).returncode
@@ -37,33 +38,28 @@ def ensure_python_image() -> None:
     )
 
 
-def provide_python_image(data_dir: Path, runtime: str) -> None:
+def provide_python_image(cluster: LocalCluster) -> None:
     """Give the image to a cluster's nodes."""
-    if runtime == "docker":
+    if cluster.runtime == "docker":
         ensure_python_image()
-        return
-    with tempfile.NamedTemporaryFile(suffix=".tar") as file:
-        file.write(archive(IMAGE, python_layer(), Env=list(ENV), Cmd=["python3"]))
-        file.flush()
-        service_faults.run("load", f"--data-dir={data_dir}", file.name)
+    else:
+        cluster.load(python_archive())
 
 
+def python_archive(*aliases: str) -> bytes:
+    """Return the image as `docker save` writes it."""
+    return image_layers.archive(
+        IMAGE, python_layer(), aliases=aliases, Env=list(ENV), Cmd=["python3"]
+    )
+
+
+@cache
 def python_layer() -> bytes:
     """Return the files of the image as an archive."""
-    content = io.BytesIO()
-    with tarfile.open(fileobj=content, mode="w", format=tarfile.GNU_FORMAT) as tar:
+    entries = [*shell_image.files(), link("bin/python3", "/usr/local/bin/python3")]
+    if busybox := shutil.which("busybox"):  # only long tests call it
+        entries.append(Entry("bin/busybox", Path(busybox).read_bytes(), mode=0o755))
+    content = io.BytesIO(layer(*entries))
+    with tarfile.open(fileobj=content, mode="a", format=tarfile.GNU_FORMAT) as tar:
         add_python(tar)
-        links = {"python3": "/usr/local/bin/python3"}
-        if busybox := shutil.which("busybox"):  # the quick tests need no shell
-            tar.add(Path(busybox).resolve(), "bin/busybox")
-            links |= dict.fromkeys((*APPLETS, "tar", "false"), "busybox")
-        for name, target in links.items():
-            link = tarfile.TarInfo(f"bin/{name}")
-            link.type = tarfile.SYMTYPE
-            link.linkname = target
-            tar.addfile(link)
-        scratch = tarfile.TarInfo("tmp")
-        scratch.type = tarfile.DIRTYPE
-        scratch.mode = 0o1777
-        tar.addfile(scratch)
     return content.getvalue()

@@ -1,5 +1,6 @@
-"""The manifests of an online shop, for `planted_faults`. Its containers run the host's programs."""
+"""The manifests of an online shop, for `planted_faults`."""
 
+import re
 from typing import Any
 
 from pybernetes.machinery.resource import Json
@@ -7,6 +8,8 @@ from pybernetes.machinery.resource import Json
 NAMESPACE = "shop"
 ANALYTICS = "analytics"
 PORT = 8080
+OWN_IMAGE = re.compile(r'"image": "(shop/[^"]+)"')
+"""Finds in JSON the images that are never pulled. Each needs Python and a shell."""
 CRASH_LOG = ("checkout 3.2.0 starting", "FATAL: environment variable DATABASE_URL is not set")
 
 _SERVER = """\

@@ -1,9 +1,10 @@
 """A pod that keeps writing to the API with its projected token, and logs every failure."""
 
 import json
-import sys
 
 from pybernetes.machinery.resource import Json
+
+from .python_image import IMAGE
 
 PROGRAM = """
 import http.client, itertools, json, os, ssl, sys, time
@@ -31,7 +32,7 @@ for count in itertools.count(1):
 def manifest(name: str, node: str) -> str:
     """Return the pod, the ConfigMap of the same name whose `count` it increments, and its RBAC."""
     rbac = "rbac.authorization.k8s.io"
-    container = {"name": "main", "image": "none", "command": [sys.executable, "-c", PROGRAM, name]}
+    container = {"name": "main", "image": IMAGE, "command": ["python3", "-c", PROGRAM, name]}
     binding = {
         "roleRef": {"apiGroup": rbac, "kind": "Role", "name": name},
         "subjects": [{"kind": "ServiceAccount", "name": "default"}],

@@ -4,7 +4,6 @@ import asyncio
 import base64
 import json
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,6 +20,8 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from tests.support.local_cluster import with_images
+from tests.support.python_image import IMAGE, python_archive
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("kubectl")
@@ -51,8 +52,8 @@ class Answer(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 server = http.server.HTTPServer((os.environ["POD_IP"], 8443), Answer)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-context.load_cert_chain("PKI/proxy.crt", "PKI/proxy.key")
-context.load_verify_locations("PKI/ca.crt")
+context.load_cert_chain("/pki/proxy.crt", "/pki/proxy.key")
+context.load_verify_locations("/pki/ca.crt")
 context.verify_mode = ssl.CERT_REQUIRED
 server.socket = context.wrap_socket(server.socket, server_side=True)
 server.serve_forever()
@@ -81,10 +82,10 @@ class Answer(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-SIDECAR = {"name": "sidecar", "image": "python", "command": ["sleep", "900"]}
+SIDECAR = {"name": "sidecar", "image": "shell:1", "command": ["sleep", "900"]}
 server = http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8443), Answer)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-context.load_cert_chain("PKI/guard.crt", "PKI/guard.key")
+context.load_cert_chain("/pki/guard.crt", "/pki/guard.key")
 server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
 server.serve_forever()
 """
@@ -93,13 +94,15 @@ server.serve_forever()
 def deployment(name: str, command: list[str]) -> dict[str, Any]:
     container = {
         "name": "main",
-        "image": "python",
+        "image": IMAGE,
         "command": command,
         "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+        "volumeMounts": [{"name": "pki", "mountPath": "/pki"}],
     }
     if name in ("measures", "guard"):
         container["readinessProbe"] = {"tcpSocket": {"port": 8443}, "periodSeconds": 1}
-    spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
+    volumes = [{"name": "pki", "secret": {"secretName": name, "optional": True}}]
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [container], "volumes": volumes}
     labels = {"app": name}
     return {
         "apiVersion": "apps/v1",
@@ -110,6 +113,12 @@ def deployment(name: str, command: list[str]) -> dict[str, Any]:
             "template": {"metadata": {"labels": labels}, "spec": spec},
         },
     }
+
+
+def create_secret(pyb: Pyb, name: str, directory: Path, *files: str) -> None:
+    """Create the Secret that the Deployment of this name mounts at /pki."""
+    flags = [f"--from-file={directory / file}" for file in files]
+    pyb.kubectl("create", "secret", "generic", name, *flags)
 
 
 def service(name: str) -> dict[str, Any]:
@@ -165,8 +174,8 @@ def api_service(group: str, namespace: str) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(images="never") as up:
-        yield up
+    with pyb_factory() as up:
+        yield with_images(up, python_archive())
 
 
 def _check_metrics_api_override(pyb: Pyb, environment: dict[str, str]) -> None:
@@ -242,10 +251,8 @@ def test_aggregated_api_serves_its_group_and_receives_user_headers(
         },
     }
     with cluster.namespace() as pyb:
-        for name in ("proxy.crt", "proxy.key", "ca.crt"):  # pods cannot read the cluster's files
-            shutil.copy(cluster.spec.pki / name, tmp_path)
-        program = SERVER.replace("PKI", str(tmp_path))
-        pyb.apply(deployment("measures", ["python3", "-c", program]))
+        create_secret(pyb, "measures", cluster.spec.pki, "proxy.crt", "proxy.key", "ca.crt")
+        pyb.apply(deployment("measures", ["python3", "-c", SERVER]))
         pyb.apply(service("measures"))
         pyb.apply(api_service(group, pyb.namespace))
         pyb.wait(Deployment, "measures", "Available")
@@ -296,7 +303,8 @@ def test_webhook_in_a_pod_admits_denies_times_out_and_is_unreachable(
     with cluster.namespace() as pyb:
         namespace = pyb.namespace
         issue(make_ca(tmp_path), "guard", (), [f"guard.{namespace}.svc"], tmp_path)
-        pyb.apply(deployment("guard", ["python3", "-c", WEBHOOK.replace("PKI", str(tmp_path))]))
+        create_secret(pyb, "guard", tmp_path, "guard.crt", "guard.key")
+        pyb.apply(deployment("guard", ["python3", "-c", WEBHOOK]))
         pyb.apply(service("guard"))
         pyb.wait(Deployment, "guard", "Available")
         pyb.settle()

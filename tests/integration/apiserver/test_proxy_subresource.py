@@ -14,6 +14,7 @@ from cryptography.x509.oid import NameOID
 
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import IMAGE
 
 pytestmark = [
     pytest.mark.needs("root"),
@@ -88,7 +89,7 @@ def port(small_cluster: LocalCluster) -> Iterator[int]:
     """The port of a `kubectl proxy` for a cluster with one pod."""
     container = {
         "name": "main",
-        "image": "none",
+        "image": IMAGE,
         "command": ["python3", "-c", PROGRAM],
         "env": [{"name": "PEM", "value": self_signed()}],
         "ports": [{"containerPort": 8000}],
@@ -150,7 +151,7 @@ def test_node_proxy_with_a_port_reaches_other_node_services(
     node_port = free_port()
     container = {
         "name": "main",
-        "image": "none",
+        "image": IMAGE,
         "command": ["python3", "-m", "http.server", str(node_port)],
         "readinessProbe": {"tcpSocket": {"port": node_port}, "periodSeconds": 1},
     }

@@ -74,7 +74,8 @@ def test_the_demo_passes_and_logs_and_exec_reach_its_pods(
     warnings = transport_cluster.kubectl("events", "--for=ingress/guestbook")
     assert "not served: ngh2 is not installed" in warnings
     assert "listening on" in transport_cluster.kubectl("logs", "guestbook-db-0")
-    assert transport_cluster.kubectl("exec", "guestbook-db-0", "--", "echo", "hello") == "hello\n"
+    greet = ("python3", "-c", "print('hello')")
+    assert transport_cluster.kubectl("exec", "guestbook-db-0", "--", *greet) == "hello\n"
 
 
 @on_grpcio

@@ -219,7 +219,7 @@ def test_server_starts_with_every_object_corrupt(server: ApiServerProcess, damag
 
 
 def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory: Clusters) -> None:
-    with pyb_factory.in_processes(images="never") as up:
+    with pyb_factory.in_processes() as up:
         cluster = LocalCluster.of(up.spec)
 
         def create(kind: str, name: str, **metadata: Any) -> dict[str, str]:

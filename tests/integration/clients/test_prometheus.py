@@ -22,7 +22,7 @@ from pybernetes.pytest import Clusters
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.http_client import fetch
-from tests.support.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster, with_images
 from tests.support.paths import MANIFESTS
 from tests.support.requirements import require
 from tests.support.scrapes import Scrape
@@ -196,7 +196,7 @@ def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
     kubectl("create", "clusterrole", "prometheus", verbs, resources)
     bound = ("--clusterrole=prometheus", "--serviceaccount=default:prometheus")
     kubectl("create", "clusterrolebinding", "prometheus", *bound)
-    busy = ("--image=none", "--command", "--", "sh", "-c", "while :; do sleep 0.1; done")
+    busy = ("--image=shell:1", "--command", "--", "sh", "-c", "while :; do sleep 0.1; done")
     kubectl("run", "busy", *busy)
     (tmp_path / "token").write_text(kubectl("create", "token", "prometheus").strip())
     (tmp_path / "ca.crt").write_bytes((small_cluster.spec.pki / "ca.crt").read_bytes())
@@ -313,7 +313,7 @@ def monitor(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[list[dict[s
 def test_kubernetes_discovery_finds_every_component_and_fills_its_dashboard(
     small_cluster: LocalCluster, monitor: list[dict[str, Any]], tmp_path: Path
 ) -> None:
-    sleep_flags = ("--image=none", "--port=80", "--expose", "--command", "--", "sleep", "60")
+    sleep_flags = ("--image=shell:1", "--port=80", "--expose", "--command", "--", "sleep", "60")
     small_cluster.kubectl("run", "seen", *sleep_flags)
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
     no_latency_flag = "-search.latencyOffset=0s"
@@ -370,8 +370,8 @@ def test_the_store_is_scraped_without_credentials(
 def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
     """A dedicated cluster, so that no other test's pods affect the counters."""
     require("root")
-    with pyb_factory.in_processes(images="never") as up:
-        yield LocalCluster.of(up.spec)
+    with pyb_factory.in_processes() as up:
+        yield LocalCluster.of(with_images(up).spec)
 
 
 def test_pod_lifecycle_updates_the_kubelet_metrics(own_cluster: LocalCluster) -> None:
@@ -393,7 +393,7 @@ def test_pod_lifecycle_updates_the_kubelet_metrics(own_cluster: LocalCluster) ->
         return [current - previous for current, previous in zip(counts(), before, strict=True)]
 
     before = counts()
-    own_cluster.kubectl("run", "counted", "--image=none", "--command", "--", "sleep", "600")
+    own_cluster.kubectl("run", "counted", "--image=shell:1", "--command", "--", "sleep", "600")
     own_cluster.kubectl("wait", "pod/counted", "--for=condition=Ready", "--timeout=60s")
     assert deltas() == [1, 1, 1, 1, 0, 1, 1]  # its one volume holds the service account's token
     own_cluster.kill("node-1")

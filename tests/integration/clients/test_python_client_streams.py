@@ -60,7 +60,7 @@ finally:
 @pytest.fixture(scope="module")
 def api(small_cluster: LocalCluster) -> Iterator[Any]:
     kubectl = small_cluster.kubectl
-    flags = ["--image=none", "--restart=Always", "--command"]
+    flags = ["--image=python:3.14-slim", "--restart=Always", "--command"]
     kubectl("run", "web", *flags, "--", "python3", "-u", "-c", SERVER)
     kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
     configuration = client.Configuration()

@@ -12,6 +12,7 @@ import pytest
 from pybernetes.component import fault_directory
 from pybernetes.operations.faults import node_faults, service_faults
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
+from tests.support.python_image import IMAGE, provide_python_image
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl", "root")]
@@ -32,7 +33,7 @@ def cluster(tmp_path_factory):
     """A cluster with one web server, on node-2."""
     container = {
         "name": "web",
-        "image": "none",
+        "image": IMAGE,
         "command": ["python3", "-c", SERVER],
         "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1},
     }
@@ -44,6 +45,7 @@ def cluster(tmp_path_factory):
     web = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "web"}}
     directory = tmp_path_factory.mktemp("chaos") / "cluster"
     with running(LocalCluster(directory, nodes=3, runtime="process")) as cluster:
+        provide_python_image(cluster)
         cluster.kubectl("apply", "-f-", stdin=json.dumps(web | {"spec": spec}))
         cluster.kubectl("create", "service", "clusterip", "web", "--tcp=8080")
         cluster.kubectl("rollout", "status", "statefulset/web")
@@ -128,7 +130,7 @@ def test_a_process_that_somebody_has_paused_stays_paused(cluster):
 
 def test_a_run_that_cannot_work_breaks_nothing(cluster):
     pod = {"spec": {"nodeName": "node-3", "terminationGracePeriodSeconds": 1}}
-    flags = ("--image=none", f"--overrides={json.dumps(pod)}", "--command", "--", "sleep", "900")
+    flags = ("--image=shell:1", f"--overrides={json.dumps(pod)}", "--command", "--", "sleep", "900")
     cluster.kubectl("run", "bare", *flags)
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
     remote = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "remote"}}

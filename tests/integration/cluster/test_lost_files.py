@@ -18,7 +18,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("ip")]
 
-SLEEPER = ("run", "sleeper", "--image=none", "--command", "--", "sleep", "900")
+SLEEPER = ("run", "sleeper", "--image=shell:1", "--command", "--", "sleep", "900")
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, waiting
-from tests.support.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster, with_images
 
 SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 
@@ -21,8 +21,8 @@ SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 @pytest.fixture(scope="module")
 def local(pyb_factory: Clusters) -> Iterator[LocalCluster]:
     """A dedicated cluster, because these tests create objects that never settle."""
-    with pyb_factory.in_processes(nodes=2, images="never") as up:
-        yield LocalCluster.of(up.spec)
+    with pyb_factory.in_processes(nodes=2) as up:
+        yield LocalCluster.of(with_images(up).spec)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ async def cluster(local: LocalCluster) -> AsyncIterator[Components]:
 
 def deployment(name: str, replicas: int = 3, **spec: Any) -> Json:
     labels = {"app": name}
-    container = {"name": "main", "image": "none", "command": SLEEP_COMMAND}
+    container = {"name": "main", "image": "shell:1", "command": SLEEP_COMMAND}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container], **spec}}
     return {
         "metadata": {"name": name},
@@ -119,7 +119,7 @@ async def test_a_permanently_failing_controller_is_reported(
 async def test_a_crash_looping_container_is_reported(
     client: ObjectsClient, cluster: Components
 ) -> None:
-    spec = {"containers": [{"name": "main", "image": "none", "command": ["false"]}]}
+    spec = {"containers": [{"name": "main", "image": "shell:1", "command": ["false"]}]}
     await client.create(Pod, {"metadata": {"name": "bad"}, "spec": spec}, "default")
     await waiting.wait(client, Pod.resource, "bad", "default", is_in_backoff, "held back", 30)
     with pytest.raises(NotSettledError, match=r"pods: default/bad .*restarting failed container"):

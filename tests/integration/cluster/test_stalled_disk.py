@@ -5,7 +5,6 @@ Set PYBERNETES_STALL_S for a longer stall.
 
 import json
 import os
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -24,6 +23,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.http_client import fetch
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, run
 from tests.support.loop_disk import frozen, loop_disk
+from tests.support.python_image import IMAGE, python_archive
 from tests.support.rootless_user import NOBODY, rootless_user
 from tests.support.routes import ingress
 from tests.support.waiting import until
@@ -74,8 +74,8 @@ def manifest(kind: str, name: str, api_version: str = "v1", **fields: Any) -> Js
 
 
 def pod(name: str, program: str, **fields: Any) -> Json:
-    command = [sys.executable, "-IS", "-c", program]
-    container = {"name": "main", "image": "python", "command": command, **fields}
+    command = ["python3", "-IS", "-c", program]
+    container = {"name": "main", "image": IMAGE, "command": command, **fields}
     return manifest(
         "Pod", name, spec={"terminationGracePeriodSeconds": 0, "containers": [container]}
     )
@@ -125,12 +125,12 @@ def cluster_on_loop_disk(*, is_rootless: bool, spares_store: bool) -> Iterator[L
         if is_rootless:
             prefix += stack.enter_context(rootless_user()).prefix
             os.chown(disk, NOBODY, NOBODY)
-        up = [PYBERNETES, "up", *flags, "--runtime=process", "--images=never"]
+        up = [PYBERNETES, "up", *flags, "--runtime=process"]
         up += [f"--api-port={free_port()}", f"--owner={os.getpid()}"]
-        if is_rootless:
-            up.append("--rootless-network=isolated")
         stack.callback(run, PYBERNETES, "down", *flags, "--purge", prefix=prefix)
         run(*up, prefix=prefix)
+        (outside / "image.tar").write_bytes(python_archive())
+        run(PYBERNETES, "load", *flags, outside / "image.tar", prefix=prefix)
         if spares_store:
             run(PYBERNETES, "down", *flags, prefix=prefix)
             run("mv", disk / "data/store-1", outside)

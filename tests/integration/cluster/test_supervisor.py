@@ -36,7 +36,7 @@ def states_until(cluster, name, **expected):
 
 
 def start_pod(cluster):
-    cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
+    cluster.kubectl("run", "bare", "--image=shell:1", "--command", "--", "sleep", "900")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready", "--timeout=60s")
     return container_of(cluster)
 
@@ -136,11 +136,11 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
         assert wait_gone(before["proxy"]["pid"], 60)
         assert all(wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
-        dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        dry_run = cluster.kubectl_json("run", "other", "--image=shell:1", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]  # no token: the plugin is still disabled
         run_dir.end([run_dir.supervisor_pid(cluster.spec.run)], 60)  # simulate a reboot
         cluster.up()
-        dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        dry_run = cluster.kubectl_json("run", "other", "--image=shell:1", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]
         service_faults.freeze(cluster.spec, "supervisor")
         assert "The supervisor does not respond" in failing("status", data_dir_flag)

@@ -33,11 +33,18 @@ def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
     cluster.up()
     try:
         cluster.kubectl("create", "configmap", "kept", "--from-literal=a=b")
-        cluster.kubectl("run", "brief", "--image=none", "--command", "--", "sleep", "900")
+        cluster.kubectl("run", "brief", "--image=shell:1", "--command", "--", "sleep", "900")
         cluster.kubectl("wait", "pod/brief", "--for=condition=Ready", "--timeout=60s")
         first = cluster.kubectl_json("get", "pod", "brief")["status"]["podIP"]
         cluster.kubectl(
-            "run", "sleeper", "--image=none", "--restart=Always", "--command", "--", "sleep", "900"
+            "run",
+            "sleeper",
+            "--image=shell:1",
+            "--restart=Always",
+            "--command",
+            "--",
+            "sleep",
+            "900",
         )
         cluster.kubectl("wait", "pod/sleeper", "--for=condition=Ready", "--timeout=60s")
         cluster.kubectl("delete", "pod", "brief", "--now")
@@ -70,7 +77,7 @@ def test_selected_controllers_persist_across_down(tmp_path: Path) -> None:
         run(*cluster.up_command, "--controllers=garbagecollector,namespace-controller")
         cluster.down()
         cluster.up()
-        cluster.kubectl("create", "deployment", "app", "--image=none")
+        cluster.kubectl("create", "deployment", "app", "--image=shell:1")
         cluster.settle()
         assert cluster.kubectl_json("get", "replicasets")["items"] == []
         cluster.kubectl("delete", "deployment", "app", "--cascade=foreground")
@@ -111,7 +118,7 @@ def test_a_running_cluster_accepts_only_node_count_changes(
         assert "node node-2 is Ready" in replace(cluster, nodes=2).up()
         assert pids_of(cluster).items() > before.items()
         save(replace(cluster.spec, nodes=1))  # simulate an interrupted `up`
-        sleep_arguments = ("--image=none", "--replicas=2", "--", "sleep", "900")
+        sleep_arguments = ("--image=shell:1", "--replicas=2", "--", "sleep", "900")
         cluster.kubectl("create", "deployment", "web", *sleep_arguments)
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
         replace(cluster, nodes=1).up()

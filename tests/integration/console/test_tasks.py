@@ -48,7 +48,7 @@ def broken(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with own_network():
         run("ip", "link", "set", "lo", "up")
         directory = tmp_path_factory.mktemp("tasks")
-        with running(LocalCluster(directory, nodes=2, images="auto")) as cluster:
+        with running(LocalCluster(directory, nodes=2)) as cluster:
             deploy_storefront(cluster)
             with planted(cluster):
                 yield cluster

@@ -9,10 +9,12 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.operations.machines import client as calls
 from pybernetes.rpc.machines import v1_pb2 as pb
+from tests.support import shell_image
 from tests.support.machines.clusters import (
     error_of,
     form_cluster,
     join,
+    load_image,
     new_token,
     states,
     wait_until_ready,
@@ -22,7 +24,6 @@ from tests.support.waiting import until
 from .test_join_and_leave import call
 
 pytestmark = [pytest.mark.invariant, pytest.mark.timeout(600)]
-NO_IMAGES = "--images=never"
 
 
 def output_of_failure(machine, command):
@@ -48,8 +49,9 @@ def configmap_names(machine):
 
 
 def start_pod(control_plane, machine):
+    load_image(shell_image.archive(), machine)
     overrides = json.dumps({"spec": {"nodeName": machine.name}})
-    run = ("run", machine.name, "--image=none", f"--overrides={overrides}")
+    run = ("run", machine.name, "--image=shell:1", f"--overrides={overrides}")
     control_plane.kubectl(*run, "--command", "--", "sleep", "900")
     control_plane.kubectl("wait", f"pod/{machine.name}", "--for=condition=Ready", "--timeout=90s")
 
@@ -77,7 +79,7 @@ def ca_of(machine):
 def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
     old = lab.add("old")
     spare = lab.add("spare")
-    form_cluster([old], [], NO_IMAGES)
+    form_cluster([old], [])
     start_pod(old, old)
     pod = sleep_pids(old)
     archive = back_up(old)
@@ -97,7 +99,7 @@ def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
     a = lab.add("a")
     late = lab.add("late")
     worker = lab.add("worker")
-    form_cluster([a], [], NO_IMAGES)
+    form_cluster([a], [])
     archive = back_up(a)
     variable = "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S"
     late.env[variable] = "50"
@@ -126,7 +128,7 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
     b = lab.add("b", 1)
     late = lab.add("late", 1)
     worker = lab.add("worker")
-    form_cluster([a, b], [worker], NO_IMAGES)
+    form_cluster([a, b], [worker])
     start_pod(a, worker)
     pod = sleep_pids(worker)
     a.kubectl("label", "pod", "worker", "state=backed-up")
@@ -160,7 +162,7 @@ def test_recovery_from_one_survivor_keeps_pods_and_fences_old_members(lab):
     a = lab.add("a")
     b = lab.add("b")
     c = lab.add("c")
-    form_cluster([a, b, c], [], NO_IMAGES)
+    form_cluster([a, b, c], [])
     start_pod(a, c)
     pod = sleep_pids(c)
     b.pybernetes("down")
@@ -188,14 +190,16 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
     a = lab.add("a")
     worker = lab.add("worker")
     spare = lab.add("spare")
-    form_cluster([a], [worker], NO_IMAGES)
+    form_cluster([a], [worker])
     a.kubectl("create", "configmap", "kept")
-    a.kubectl("create", "deployment", "app", "--image=none", "--", "sleep", "900")
+    load_image(shell_image.archive(), a, worker)
+    a.kubectl("create", "deployment", "app", "--image=shell:1", "--", "sleep", "900")
     a.kubectl("rollout", "status", "deployment/app")
     archive = back_up(a)
     spare.pybernetes("restore", archive, "--copy")
     assert (states(spare), configmap_names(spare)) == ({"spare": "Ready"}, {"kept"})
     assert spare.kubectl("get", "nodes", "-oname") == "node/spare\n"
+    load_image(shell_image.archive(), spare)
     until(lambda: sleep_pids(spare))
     assert ca_of(spare) != ca_of(a)
 
@@ -225,7 +229,7 @@ def test_migration_to_etcd_and_back_undoes_a_later_rotation_and_keeps_worker_pod
     host = lab.add("host")
     url = f"http://{host.address}:2379"
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
-    form_cluster([a, b], [worker], NO_IMAGES)
+    form_cluster([a, b], [worker])
     start_pod(a, worker)
     pod = sleep_pids(worker)
     archive = back_up(a)

@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(240)]
 
 PODS = IPv4Network("10.244.0.0/16")
 RUNTIME = ("--runtime=process", "--images=never")
+"""`pybernetes load` cannot give an image to a node agent that was started by hand."""
 STOP_S = 60
 LIFETIME_S = 40
 WEB = {

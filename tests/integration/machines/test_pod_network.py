@@ -52,7 +52,7 @@ def manifest(kind, name, spec, api_version="v1", **metadata):
 
 def idle_pod(node):
     ports = [{"containerPort": PORT, "hostPort": HOST_PORT}]
-    main = {"name": "main", "image": "idle", "ports": ports}
+    main = {"name": "main", "image": "shell:1", "ports": ports}
     main["command"] = ["sh", "-c", "echo started; exec sleep infinity"]
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [main]}
     return manifest("Pod", node, spec, labels={"node": node})

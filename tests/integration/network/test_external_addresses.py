@@ -14,6 +14,7 @@ import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
 from pybernetes.cluster.spec import load
+from tests.support.python_image import python_archive
 
 from ..machines.test_bootstrap_kubeconfig import PROBE_SCRIPT, WAIT_SCRIPT, machines
 from .test_pod_egress import PRINT_SOURCE_IPS, SERVER, pod
@@ -80,7 +81,9 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
         external_server = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
         assert stack.enter_context(external_server.stdout).readline() == "listening\n"
         stack.callback(lab.pybernetes, "down")
-        lab.pybernetes("up", "--runtime=process", "--images=never", f"--load-balancer-cidr={POOL}")
+        lab.pybernetes("up", "--runtime=process", f"--load-balancer-cidr={POOL}")
+        (tmp_path / "image.tar").write_bytes(python_archive())
+        lab.pybernetes("load", tmp_path / "image.tar")
         lab.create(service_cidr("more", EXTRA_CIDR), service_cidr("lan", "192.0.2.0/24"))
         lab.create(pod("client", "node-1"), pod("server", "node-1"))
         lab.kubectl(

@@ -11,6 +11,8 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import with_images
+from tests.support.python_image import IMAGE, python_archive
 
 TIMEOUT_S = 30.0
 WEB = [
@@ -33,8 +35,8 @@ ECHO = [
 
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(nodes=2, images="never") as started:
-        yield started
+    with pyb_factory(nodes=2) as started:
+        yield with_images(started, python_archive())
 
 
 def pod(name: str, node: str, program: list[str], **port: object) -> Json:
@@ -42,7 +44,7 @@ def pod(name: str, node: str, program: list[str], **port: object) -> Json:
     field_paths = {"POD_IP": "status.podIP", "NAME": "metadata.name"}
     container = {
         "name": "main",
-        "image": "python:3",
+        "image": IMAGE,
         "command": ["python3", "-c", "\n".join(program), str(container_port)],
         "env": [
             {"name": key, "valueFrom": {"fieldRef": {"fieldPath": path}}}

@@ -6,7 +6,6 @@ Clients are sockets that the test creates in a pod's network namespace.
 import asyncio
 import json
 import socket
-import sys
 from contextlib import contextmanager
 
 import pytest
@@ -24,6 +23,7 @@ from pybernetes.testbed import accounts
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app
 from tests.support.own_network import own_network
+from tests.support.python_image import IMAGE, provide_python_image
 
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(300)]
 
@@ -52,9 +52,9 @@ def manifest(kind, name, spec, **labels):
 
 
 def pod(name, port=None, **labels):
-    container = {"name": "main", "image": "idle", "command": ["sleep", "infinity"]}
+    container = {"name": "main", "image": IMAGE, "command": ["sleep", "infinity"]}
     if port is not None:
-        container["command"] = [sys.executable, "-IS", "-c", SERVER]
+        container["command"] = ["python3", "-IS", "-c", SERVER]
         container["ports"] = [{"name": "web", "containerPort": 80, **port}]
         container["readinessProbe"] = {"tcpSocket": {"port": 80}, "periodSeconds": 1}
     spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
@@ -147,6 +147,7 @@ def world(tmp_path_factory):
         with running(LocalCluster(tmp_path_factory.mktemp("policy") / "cluster")) as cluster:
             if not is_bridge_filtered():
                 pytest.skip("the kernel has no br_netfilter")
+            provide_python_image(cluster)
             test_world = World(cluster)
             ports = [{"port": 80, "nodePort": NODE_PORT}]
             test_world.apply(

@@ -14,6 +14,7 @@ import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
 from pybernetes.cluster.spec import load
+from tests.support.python_image import IMAGE, python_archive
 
 from ..machines.test_bootstrap_kubeconfig import WAIT_SCRIPT, machines
 
@@ -52,7 +53,7 @@ for target in sys.argv[1:]:
 def pod(name, node):
     container = {
         "name": "main",
-        "image": "python:3",
+        "image": IMAGE,
         "command": ["python3", "-c", SERVER],
         "readinessProbe": {"tcpSocket": {"port": 8000}, "periodSeconds": 1},
     }
@@ -100,8 +101,10 @@ def test_egress_is_masqueraded_and_backends_see_the_client_ip(machines, tmp_path
         external_server = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
         assert stack.enter_context(external_server.stdout).readline() == "listening\n"
         stack.callback(host.run, pybernetes, "down", data)
-        flags = ("--runtime=process", "--images=never", "--nodes=2", f"--no-masquerade={ROUTED}/32")
+        flags = ("--runtime=process", "--nodes=2", f"--no-masquerade={ROUTED}/32")
         host.run(pybernetes, "up", data, *flags, "--no-masquerade=203.0.113.0/24")
+        (tmp_path / "image.tar").write_bytes(python_archive())
+        host.run(pybernetes, "load", data, tmp_path / "image.tar")
         objects = [pod("client", "node-1"), pod("server", "node-2"), service(host.address)]
         host.run(*kubectl, "create", "-f", "-", stdin=yaml.safe_dump_all(objects))
         host.run(*kubectl, "wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")

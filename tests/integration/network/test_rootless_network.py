@@ -27,6 +27,7 @@ from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.testing.ports import free_port
 from tests.support import rootless_user
 from tests.support.local_cluster import PYBERNETES, run
+from tests.support.python_image import IMAGE, python_archive
 from tests.support.routes import ingress
 from tests.support.waiting import until, until_logged
 
@@ -107,7 +108,7 @@ class Rootless:
     def assert_pods_are_connected(self) -> None:
         self.wait_ready()
         first, second = self.pods()
-        client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
+        client = ("python3", "-IS", "-c", CLIENT, second["status"]["podIP"])
         endpoint = (self.spec.api_endpoint, str(self.spec.api_port))
         output = self.pyb.exec(first["metadata"]["name"], *client, *endpoint)
         assert output.split() == ["200", "200", "200", "200", "echo"]
@@ -116,8 +117,8 @@ class Rootless:
 def web(name: str, **port: int) -> dict[str, Any]:
     container = {
         "name": "web",
-        "image": "python",
-        "command": [sys.executable, "-IS", "-c", SERVER],
+        "image": IMAGE,
+        "command": ["python3", "-IS", "-c", SERVER],
         "ports": [{"containerPort": 80, **port}],
         "startupProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1, "failureThreshold": WAIT_S},
         "readinessProbe": {"httpGet": {"port": 80}, "periodSeconds": 1, "timeoutSeconds": WAIT_S},
@@ -157,9 +158,10 @@ def rootless(request: pytest.FixtureRequest, pyb_factory: Clusters) -> Iterator[
             os.chown(home, NOBODY, NOBODY)
         environment = Rootless(Path(home))
         rootless_user.create(environment.home / "data", getattr(request, "param", 82))
-        flags = ("--rootless-network=isolated", "--images=never")
-        environment.run("up", *flags, f"--owner={os.getpid()}")
+        environment.run("up", "--runtime=process", f"--owner={os.getpid()}")
         try:
+            (environment.home / "image.tar").write_bytes(python_archive())
+            environment.run("load", f"{home}/image.tar")
             with pyb_factory.existing(environment.spec.kubeconfig) as cluster:
                 environment.pyb = cluster.namespace()
                 environment.pyb.apply(web("a", hostPort=environment.host_port), web("b"), SERVICE)
@@ -191,14 +193,14 @@ def test_a_pod_reaches_a_udp_node_port(rootless: Rootless) -> None:
         f"udp.connect(({rootless.spec.node_ip(1)!r}, {node_port}));"
         "udp.send(b'echo'); print(udp.recv(99).decode())"
     )
-    assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "echo\n"
+    assert rootless.pyb.exec("a", "python3", "-IS", "-c", program) == "echo\n"
 
 
 def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
     (balancer,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
     assert get(f"{balancer['ip']}:64080") in ("a", "b")
     program = f"import socket; print(socket.socket().connect_ex(({balancer['ip']!r}, 80)))"
-    assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
+    assert rootless.pyb.exec("a", "python3", "-IS", "-c", program) == "0\n"
 
 
 @pytest.mark.needs("kubectl")
@@ -213,9 +215,12 @@ def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootles
         "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
         "print(u.urlopen(sys.argv[1], context=any_certificate).url)"
     )
-    client = (sys.executable, "-IS", "-c", program)
+    client = ("python3", "-IS", "-c", program)
     assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
-    assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
+    assert (
+        run(sys.executable, *client[1:], f"http://{address}:64080/").strip()
+        == f"https://{address}:64443/"
+    )
     flags = ("get", "endpoints", "pybernetes-ingress", "--namespace=kube-system")
     endpoint = "{.subsets[0].addresses[0].ip}:{.subsets[0].ports[?(@.appProtocol=='https')].port}"
     url = f"https://{rootless.pyb.kubectl(*flags, f'-ojsonpath={endpoint}')}/"
@@ -229,7 +234,7 @@ def test_a_pod_reaches_a_localhost_url_until_its_ingress_is_deleted(
     rootless.pyb.apply(ingress("auth", "auth.localhost"))
     url = until(lambda: status.urls(rootless.spec).get("Ingress"))[0]
     program = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1]).status)"
-    client = (sys.executable, "-IS", "-c", program, url.replace("localhost", "auth.localhost"))
+    client = ("python3", "-IS", "-c", program, url.replace("localhost", "auth.localhost"))
     until(lambda: rootless.pyb.exec("a", *client), "200\n", ignoring=(CommandError,))
 
     if is_missed:
@@ -264,7 +269,7 @@ def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address:
         server.settimeout(WAIT_S)
         target = host if address == "gateway" else address, server.getsockname()[1]
         program = f"import socket; print(socket.create_connection({target}).recv(9))"
-        output = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
+        output = threads.submit(rootless.pyb.exec, "a", "python3", "-IS", "-c", program)
         with server.accept()[0] as client:
             client.sendall(b"hello")
         assert output.result() == "b'hello'\n"
@@ -282,7 +287,7 @@ def test_a_closed_port_refuses_a_pod_at_every_address_even_after_the_proxy_is_ki
     targets = [(spec["clusterIP"], 81), (node, spec["ports"][0]["nodePort"]), (node, free_port())]
     program = f"import socket; print(*(socket.socket().connect_ex(each) for each in {targets}))"
     for _ in range(2):
-        output = rootless.pyb.exec("a", sys.executable, "-IS", "-c", program)
+        output = rootless.pyb.exec("a", "python3", "-IS", "-c", program)
         assert output.split() == [str(errno.ECONNREFUSED)] * 3
         service_faults.kill(rootless.spec, "proxy")
         rootless.run("up")  # waits until the proxy is ready
@@ -299,7 +304,7 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
 
     def reached() -> list[str]:
         pyb.settle()
-        return pyb.exec("b", sys.executable, "-IS", "-c", PROBE_SCRIPT, "0.3", *targets).split()
+        return pyb.exec("b", "python3", "-IS", "-c", PROBE_SCRIPT, "0.3", *targets).split()
 
     pyb.apply(CLOSED)
     assert reached() == [b]
@@ -376,7 +381,7 @@ def test_missing_user_namespaces_are_reported_in_an_event(rootless: Rootless) ->
     for name in "ab":
         rootless.pyb.delete("pod", name)
     pod = web("shared")
-    pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]
+    pod["spec"]["containers"] = [{"name": "sleep", "image": IMAGE, "command": ["sleep", "900"]}]
     rootless.pyb.apply(pod)
     rootless.pyb.wait("pod", "shared", "Ready", timeout_s=WAIT_S)
     rootless.pyb.settle()

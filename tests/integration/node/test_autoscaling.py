@@ -19,6 +19,7 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.document_steps import steps
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
+from tests.support.python_image import provide_python_image
 from tests.support.traffic import Traffic
 from tests.support.waiting import until
 
@@ -141,7 +142,7 @@ spec:
       terminationGracePeriodSeconds: 600
       containers:
         - name: main
-          image: python
+          image: python:3.14-slim
           command: [python3, -c, {program}]
           env:
             - {{name: IP, valueFrom: {{fieldRef: {{fieldPath: status.podIP}}}}}}
@@ -178,10 +179,11 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
 ) -> None:
     monkeypatch.setenv("PYBERNETES_CONTROLLER_HORIZONTAL_POD_AUTOSCALER_SYNC_PERIOD_S", "1")
     with pyb_factory.in_processes(
-        node_cpu=1, max_nodes=3, scale_down_delay="1s", scale_down_threshold=1, images="never"
+        node_cpu=1, max_nodes=3, scale_down_delay="1s", scale_down_threshold=1
     ) as started:
         assert started.spec is not None
         spec = started.spec
+        provide_python_image(LocalCluster.of(spec))
         pyb = started.namespace()
         pyb.apply(WEB.format(program=json.dumps(SERVER)))
         pyb.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)

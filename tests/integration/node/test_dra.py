@@ -70,7 +70,7 @@ async def settle(cluster: LocalCluster) -> None:
 def pod(name: str, *command: str, **entry: Any) -> Json:
     container = {
         "name": "main",
-        "image": "python",
+        "image": "shell:1",
         "command": command,
         "resources": {"claims": [{"name": "gpu"}]},
     }
@@ -224,7 +224,7 @@ def test_extended_resource_is_backed_by_a_dra_device(pyb: Pyb) -> None:
         "spec": {"extendedResourceName": resource},
     }
     amounts = {resource: 1}
-    container = {"name": "main", "image": "python", "command": ["sh", "-c", "echo $CLAIM"]}
+    container = {"name": "main", "image": "shell:1", "command": ["sh", "-c", "echo $CLAIM"]}
     container["resources"] = {"requests": amounts, "limits": amounts}
     spec = {"restartPolicy": "Never", "containers": [container]}
     for name in ("a", "b"):

@@ -10,6 +10,7 @@ from pybernetes.linux.machine import meminfo
 from pybernetes.pytest import Clusters
 from pybernetes.services.nodeagent.core.node.report import memory_of
 from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import IMAGE, provide_python_image
 from tests.support.requirements import require
 
 MIB = 1 << 20
@@ -37,13 +38,20 @@ def small_node(
     file.write_text(json.dumps(settings))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYBERNETES_NODEAGENT_CONFIG", str(file))
-        with pyb_factory.in_processes(images="never") as cluster:
-            yield LocalCluster.of(cluster.spec)
+        with pyb_factory.in_processes() as cluster:
+            local = LocalCluster.of(cluster.spec)
+            provide_python_image(local)
+            yield local
 
 
 def run(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> None:
     resources = spec.pop("resources", {})
-    container = {"name": "main", "image": "none", "command": command, "resources": resources}
+    container = {
+        "name": "main",
+        "image": IMAGE,
+        "command": command,
+        "resources": resources,
+    }
     container["volumeMounts"] = spec.pop("mounts", [])
     manifest = {
         "apiVersion": "v1",

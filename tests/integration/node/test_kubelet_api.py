@@ -52,11 +52,11 @@ spec:
   volumes: [{name: kept, persistentVolumeClaim: {claimName: asked}}]
   containers:
   - name: asked
-    image: none
+    image: python:3.14-slim
     command: [python3, -u, -c, "SERVER"]
     readinessProbe: {exec: {command: ["true"]}, periodSeconds: 1}
     volumeMounts: [{name: kept, mountPath: /kept}]
-  - {name: echo, image: none, command: [cat], stdin: true}
+  - {name: echo, image: shell:1, command: [cat], stdin: true}
 """
 
 
@@ -286,7 +286,7 @@ def test_standard_kubelet_and_cadvisor_metrics_are_exported(node: Node) -> None:
             for line in cadvisor.splitlines()
             if line.startswith(f'container_{name}{{container="asked"') and labels in line
         ]
-        assert 'image="none"' in line
+        assert 'image="python:3.14-slim"' in line
         assert float(line.split()[-1]) > 0
     assert 'container_memory_working_set_bytes{container="",id="/"' in cadvisor
     assert "\nmachine_memory_bytes " in cadvisor

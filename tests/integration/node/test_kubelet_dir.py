@@ -9,6 +9,7 @@ import pytest
 from pybernetes.linux import mounting
 from pybernetes.testing import csi_driver
 from tests.support.local_cluster import LocalCluster, running
+from tests.support.python_image import provide_python_image
 from tests.support.waiting import until
 
 from .test_pod_volumes import _storage, apply, pod, wait_for_logs, wait_for_state
@@ -50,6 +51,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         for flags in (mounting.MS.PRIVATE, mounting.MS.SHARED):
             mounting.mount("none", top, flags=flags)
         with running(LocalCluster(top / "c")) as cluster:
+            provide_python_image(cluster)
             yield cluster
     finally:
         mounting.unmount_below(top)

@@ -18,6 +18,7 @@ from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find
 from tests.support.document_steps import steps
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
+from tests.support.python_image import IMAGE, provide_python_image
 from tests.support.requirements import require
 from tests.support.waiting import until
 
@@ -30,7 +31,12 @@ def pod(name: str, *command: str, **resources: Any) -> dict[str, Any]:
     """Return a pod with its default memory limit in /info/memory."""
     ref = {"containerName": "main", "resource": "limits.memory", "divisor": "1Mi"}
     info = {"items": [{"path": "memory", "resourceFieldRef": ref}]}
-    container = {"name": "main", "image": "none", "command": command, "resources": resources}
+    container = {
+        "name": "main",
+        "image": IMAGE,
+        "command": command,
+        "resources": resources,
+    }
     spec = {
         "containers": [{**container, "volumeMounts": [{"name": "info", "mountPath": "/info"}]}],
         "volumes": [{"name": "info", "downwardAPI": info}],
@@ -42,10 +48,11 @@ def pod(name: str, *command: str, **resources: Any) -> dict[str, Any]:
 @pytest.fixture(scope="module")
 def sized(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
     require("root")
-    with pyb_factory.in_processes(node_cpu=1, node_memory="1Gi", images="never") as cluster:
+    with pyb_factory.in_processes(node_cpu=1, node_memory="1Gi") as cluster:
         local = LocalCluster.of(cluster.spec)
         if reason := node(local)["metadata"]["annotations"].get(SIZE_NOT_ENFORCED):
             pytest.skip(reason)
+        provide_python_image(local)
         yield local
 
 

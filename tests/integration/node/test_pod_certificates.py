@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt
+from tests.support.python_image import provide_python_image
 from tests.support.waiting import until
 
 from .test_pod_volumes import apply, pod, wait_for_logs, wait_for_state
@@ -54,8 +55,10 @@ while True:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory, kubectl) -> Iterator[LocalCluster]:
-    with pyb_factory.in_processes(kubernetes_version="1.37", images="never") as up:
-        yield LocalCluster.of(up.spec)
+    with pyb_factory.in_processes(kubernetes_version="1.37") as up:
+        local = LocalCluster.of(up.spec)
+        provide_python_image(local)
+        yield local
 
 
 @contextmanager

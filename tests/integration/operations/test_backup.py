@@ -124,7 +124,7 @@ def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
 @pytest.mark.core
 def test_recovery_preserves_pods_and_the_surviving_members_last_write(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
-        cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
+        cluster.kubectl("run", "bare", "--image=shell:1", "--command", "--", "sleep", "900")
         cluster.kubectl("wait", "pod/bare", "--for=condition=Ready", "--timeout=60s")
         before = cluster.kubectl_json("get", "pod", "bare")["status"]["containerStatuses"]
         cluster.kill("store-1", signal.SIGSTOP)

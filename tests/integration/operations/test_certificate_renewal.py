@@ -22,7 +22,7 @@ MANUAL = ROOT / "docs" / "security.md"
 
 
 def start_pod(cluster: LocalCluster, name: str) -> None:
-    cluster.kubectl("run", name, "--image=none", "--command", "--", "sleep", "900")
+    cluster.kubectl("run", name, "--image=shell:1", "--command", "--", "sleep", "900")
     cluster.kubectl("wait", f"pod/{name}", "--for=condition=Ready", "--timeout=90s")
 
 

@@ -93,7 +93,7 @@ def test_a_mount_keeps_its_owners_when_a_pv_gets_real_ids(tmp_path, share):
 def close_test_cluster_with_mount(basetemp, share):
     """Return the place of the cluster's directory, as the error names it."""
     clusters = Clusters(basetemp)
-    cluster = clusters.in_processes(images="never")
+    cluster = clusters.in_processes()
     (cluster.spec.data_dir / "dataset").mkdir()
     mounting.mount(str(share), cluster.spec.data_dir / "dataset", flags=mounting.MS.BIND)
     with pytest.raises(ForeignMountError) as refusal:

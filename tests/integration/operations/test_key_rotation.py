@@ -21,6 +21,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Unauthorized, Unavailable
 from tests.support import token_user
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.python_image import provide_python_image
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.invariant, pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
@@ -145,6 +146,7 @@ async def test_no_request_fails_and_old_credentials_are_refused_afterwards(
 ) -> None:
     with running(LocalCluster(tmp_path / "c", stores=3, transport=transport)) as cluster:
         cluster.kubectl("apply", "-f-", stdin=TOKEN_SECRET)
+        provide_python_image(cluster)
         cluster.kubectl("apply", "-f-", stdin=token_user.manifest("user", "node-1"))
         until(lambda: configmap_value(cluster, "default", "user", "count") != "0")
         old_token = secret_data(cluster, "token")

@@ -53,7 +53,10 @@ spec:
     spec:
       terminationGracePeriodSeconds: 0
       containers:
-      - {name: main, image: none, command: [sleep, "600"], resources: {requests: {cpu: 10m}}}
+      - name: main
+        image: python:3.14-slim
+        command: [sleep, "600"]
+        resources: {requests: {cpu: 10m}}
 """
 
 

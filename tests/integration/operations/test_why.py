@@ -118,7 +118,7 @@ def cluster(tmp_path_factory):
         patch.setattr(evidence, "TIMEOUT_S", WAIT_S)
         limits = Limits(connect_timeout_s=WAIT_S, handshake_timeout_s=WAIT_S, keepalive_s=None)
         patch.setattr(rpc_channel, "CLIENT_LIMITS", limits)
-        with running(LocalCluster(directory, images="auto")) as local_cluster:
+        with running(LocalCluster(directory)) as local_cluster:
             yield local_cluster
 
 
@@ -427,7 +427,7 @@ class TestEdge:
         until(lambda: "BackendNotFound" in why())
 
     def test_a_policy_that_blocks_dns_is_named(self, kubectl_edge):
-        kubectl_edge("run", "client", "--image=none", "--command", "--", "sleep", "900")
+        kubectl_edge("run", "client", "--image=shell:1", "--command", "--", "sleep", "900")
         kubectl_edge("wait", "pod/client", "--for=condition=Ready", f"--timeout={WAIT_S}s")
         connection = ("-n", "edge", "pod/client", "--to=svc/web")
         assert "DNS" not in why(*connection)

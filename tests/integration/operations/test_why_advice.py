@@ -33,7 +33,7 @@ def new(api_version, kind, name="web", meta=(), **spec):
 
 
 def template(container=(), **spec):
-    main = {"name": "main", "image": "none", "command": ["sleep", "infinity"], **dict(container)}
+    main = {"name": "main", "image": "shell:1", "command": ["sleep", "infinity"], **dict(container)}
     spec |= {"containers": [main, *spec.get("containers", ())], "terminationGracePeriodSeconds": 0}
     return {"metadata": {"labels": LABELS}, "spec": spec}
 
@@ -100,10 +100,10 @@ class Case(NamedTuple):
 CANNOT_RUN = "RunContainerError"
 FAILING = {"exec": {"command": ["false"]}, "timeoutSeconds": 60}
 TRUE = {"command": ["true"]}
-SIDECAR = {"name": "side", "image": "none", "command": ["sleep"], "args": ["infinity"]}
+SIDECAR = {"name": "side", "image": "shell:1", "command": ["sleep"], "args": ["infinity"]}
 CASES = {
     "pod": Case(CANNOT_RUN, [pod(TYPO)], FIX_TYPO),
-    "debugged-pod": Case(CANNOT_RUN, [pod(TYPO)], FIX_TYPO, "$k debug web --image=none -- true"),
+    "debugged-pod": Case(CANNOT_RUN, [pod(TYPO)], FIX_TYPO, "$k debug web --image=shell:1 -- true"),
     **{
         kind.lower(): Case(CANNOT_RUN, [workload(kind, TYPO), service()], FIX_TYPO)
         for kind in ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet")
@@ -241,7 +241,7 @@ CASES = {
         [deployment()],
         prepare="""$k rollout status deploy/web; $k patch deploy/web -p 'spec: {
             progressDeadlineSeconds: 1, template: {spec: {initContainers: [
-            {name: slow, image: none, command: [sleep, infinity]}]}}}'""",
+            {name: slow, image: shell:1, command: [sleep, infinity]}]}}}'""",
         step=1,
     ),
     "cordon": Case(

@@ -11,13 +11,14 @@ from pybernetes.diagnosis.core.findings import ERROR, Finding, LogRequest, Ref
 from pybernetes.diagnosis.evidence import Gap
 from pybernetes.diagnosis.reading import GETS_MAX, Reader
 from pybernetes.pytest import Cluster, Clusters
+from tests.support.local_cluster import with_images
 
 NODES = [f"spare-{number:03}" for number in range(2 * GETS_MAX)]
 RBAC = "rbac.authorization.k8s.io"
 
 
 def pod(name: str, node: str = "", script: str = "true") -> dict:
-    container = {"name": "main", "image": "none", "command": ["sh", "-c", script]}
+    container = {"name": "main", "image": "shell:1", "command": ["sh", "-c", script]}
     spec = {"nodeName": node, "schedulerName": "none", "restartPolicy": "Never"}
     spec |= {"containers": [container], "automountServiceAccountToken": False}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
@@ -31,7 +32,7 @@ def list_of(*items: dict) -> dict:
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     clusters = Clusters(tmp_path_factory.mktemp("reading"))
     try:
-        cluster = clusters(controllers=(), images="never")
+        cluster = with_images(clusters(controllers=()))
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": item}} for item in NODES]
         cluster.namespace().apply(list_of(*nodes, pod("elsewhere", NODES[-2])))
         yield cluster

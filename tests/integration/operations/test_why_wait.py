@@ -6,13 +6,14 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.pytest import Clusters, waiting
+from tests.support.local_cluster import with_images
 
 CRASHING = """
 apiVersion: v1
 kind: Pod
 metadata: {name: web}
 spec:
-  containers: [{name: web, image: none, command: [sh, -c, "echo no database; exit 3"]}]
+  containers: [{name: web, image: shell:1, command: [sh, -c, "echo no database; exit 3"]}]
 """
 
 
@@ -20,7 +21,7 @@ spec:
 def pyb(tmp_path_factory):
     clusters = Clusters(tmp_path_factory.mktemp("wait"))
     try:
-        with clusters(images="never").namespace() as namespace:
+        with with_images(clusters()).namespace() as namespace:
             yield namespace
     finally:
         clusters.close()

@@ -12,7 +12,7 @@ from pybernetes.pytest import Pyb
 
 
 def template() -> dict[str, Any]:
-    container = {"name": "work", "image": "sh", "command": ["true"]}
+    container = {"name": "work", "image": "shell:1", "command": ["true"]}
     return {"spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}}}
 
 
@@ -61,7 +61,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      containers: [{name: work, image: sh, command: ["true"]}]
+      containers: [{name: work, image: shell:1, command: ["true"]}]
 """
 
 

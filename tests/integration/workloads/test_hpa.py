@@ -15,17 +15,19 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
+from tests.support.local_cluster import with_images
+from tests.support.python_image import python_archive
 
 AUTOSCALING = ("horizontal-pod-autoscaler", "vertical-pod-autoscaler")
 
 WORKER = """
 import os, time
-is_busy = os.path.exists("{busy}")
-while os.path.exists("{busy}"):
+is_busy = not os.path.exists("/state/idle")
+while not os.path.exists("/state/idle"):
     pass
 time.sleep(0 if is_busy else 900)
 """
-"""A script that exits when the busy file is removed.
+"""A script that exits when the file /state/idle appears.
 
 The restarted container is idle and has no CPU usage yet.
 """
@@ -41,9 +43,11 @@ spec:
       terminationGracePeriodSeconds: 0
       containers:
         - name: main
-          image: python
+          image: python:3.14-slim
           command: [python3, -c, {program}]
           resources: {{requests: {{cpu: 100m}}}}
+          volumeMounts: [{{name: state, mountPath: /state}}]
+      volumes: [{{name: state, hostPath: {{path: {state}}}}}]
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -65,8 +69,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     periods.
     """
     controllers = ["*", *(f"-{name}" for name in AUTOSCALING)]
-    with pyb_factory(controllers=controllers, images="never") as started:
-        yield started
+    with pyb_factory(controllers=controllers) as started:
+        yield with_images(started, python_archive())
 
 
 class _Done(Exception):
@@ -107,12 +111,10 @@ def _config(spec: ClusterSpec) -> Config:
 async def test_hpa_scales_up_under_load_and_down_when_idle(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    busy = tmp_path / "busy"
-    busy.touch()
     with cluster.namespace() as pyb:
-        await pyb.aio.apply(WEB.format(program=json.dumps(WORKER.format(busy=busy))))
+        await pyb.aio.apply(WEB.format(program=json.dumps(WORKER), state=tmp_path))
         await pyb.aio.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)
-        busy.unlink()
+        (tmp_path / "idle").touch()
         await pyb.aio.wait(Deployment, "web", lambda web: web.status.replicas == 1)
         hpa = await pyb.aio.get(HorizontalPodAutoscaler, "web")
         assert hpa.status.desired_replicas == 1
@@ -130,7 +132,7 @@ spec:
       terminationGracePeriodSeconds: 0
       containers:
         - name: main
-          image: python
+          image: shell:1
           command: [sleep, "900"]
           resources: {requests: {cpu: 500m, memory: 1Gi}}
 ---

@@ -16,7 +16,7 @@ SLEEP = "exec sleep 600"
 
 
 def job(name: str, script: str, **spec: Any) -> dict[str, Any]:
-    container = {"name": "work", "image": "sh", "command": ["sh", "-c", script]}
+    container = {"name": "work", "image": "shell:1", "command": ["sh", "-c", script]}
     pod = {"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "containers": [container]}
     pod |= spec.pop("pod", {})
     return {
@@ -163,7 +163,7 @@ def test_deletion_without_a_propagation_policy_orphans_the_pods(pyb: Pyb, kind: 
 
 
 def test_sidecar_starts_before_and_stops_after_the_main_container(pyb: Pyb) -> None:
-    sidecar = {"name": "helper", "image": "sh", "restartPolicy": "Always"}
+    sidecar = {"name": "helper", "image": "shell:1", "restartPolicy": "Always"}
     sidecar |= {"command": ["sh", "-c", SLEEP]}
     pyb.apply(job("errand", "echo done", pod={"initContainers": [sidecar]}))
     pyb.wait(Job, "errand", "Complete")
@@ -188,7 +188,7 @@ def test_ttl_seconds_after_finished_deletes_the_job(pyb: Pyb) -> None:
 def test_containers_ignoring_sigterm_share_one_grace_period(pyb: Pyb) -> None:
     script = "trap '' TERM; while :; do sleep 0.1; done"
     containers = [
-        {"name": name, "image": "sh", "command": ["sh", "-c", script]} for name in ("a", "b")
+        {"name": name, "image": "shell:1", "command": ["sh", "-c", script]} for name in ("a", "b")
     ]
     spec = {"activeDeadlineSeconds": 1, "terminationGracePeriodSeconds": 3}
     spec |= {"restartPolicy": "Never", "containers": containers}

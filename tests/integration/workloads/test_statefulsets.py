@@ -146,7 +146,7 @@ def test_statefulset_ordinals_stay_unique_across_controller_kills(
     name = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
     container = {
         "name": "db",
-        "image": "sh",
+        "image": "shell:1",
         "command": ["sh", "-c", EXCLUSIVE],
         "volumeMounts": [{"name": "place", "mountPath": "/place"}],
     }

@@ -146,7 +146,9 @@ class Application:
         deadline_s = time.monotonic() + for_s
         while time.monotonic() < deadline_s:
             time.sleep(POLL_S)
-            self._expect_pods(app, 1, _require_alive)
+            self._expect_pods(app, 1, lambda _pod: True)  # fails if a container has failed
+            for pod in self.pods(app):
+                _require_alive(pod)
 
     def _expect_pods(self, app: str, count: int, is_done: Callable[[Json], bool]) -> None:
         blocked_since_s: dict[str, float] = {}
@@ -271,8 +273,7 @@ class Application:
         return self._session.request("GET", f"{CLIENT}/{verb}/{address}{path}")
 
 
-def _require_alive(pod: Json) -> bool:
-    """Return True, or raise Failure for a pod that has ended with exit code 0."""
+def _require_alive(pod: Json) -> None:
+    """Raise Failure for a pod that has ended with exit code 0."""
     if pod["status"]["phase"] == "Succeeded":
         raise Failure("the pod has succeeded")
-    return True

@@ -143,7 +143,6 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         nodes=len(NODES),
         runtime=plan.runtime,
         transport=plan.transport,
-        images="always",
     )
     plan = replace(plan, variables=_prepare_variables(directory))
     data_dir_flag = f"--data-dir={cluster.data_dir}"
@@ -159,7 +158,7 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
         spec = cluster.spec
         stack.callback(service_faults.run, "down", data_dir_flag, "--purge")
         stack.callback(shutil.copytree, spec.logs, directory / "logs")
-        provide_python_image(cluster.data_dir, plan.runtime)
+        provide_python_image(cluster)
         if not asyncio.run(_drive(plan, spec, witness, result, echo)):
             raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
         result.history.leftovers += _down(plan, spec, random.Random(f"last down {plan.seed}"))

@@ -4,9 +4,8 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from examples.demo_image import shared_libraries
 from tests.support import image_layers
-from tests.support.image_layers import Entry, busybox, folder, layer, link
+from tests.support.image_layers import busybox, folder, host_programs, layer, link
 
 from .machine import Machine, Word
 
@@ -81,18 +80,19 @@ def wait_until_ready(through: Machine, *machines: Machine) -> None:
 
 def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
     """Load IMAGE on machines that are part of a cluster; `programs` of the host go into /bin."""
-    archive = busybox_archive(programs)
+    load_image(busybox_archive(programs), *machines)
+
+
+def load_image(archive: bytes, *machines: Machine) -> None:
+    """Load an image on machines that are part of a cluster."""
     for machine in machines:
-        path = machine.directory / "busybox.tar"
+        path = machine.directory / "image.tar"
         path.write_bytes(archive)
         machine.pybernetes("load", path)
 
 
 def busybox_archive(programs: Sequence[Path] = ()) -> bytes:
     """Return IMAGE as `docker save` writes it."""
-    entries = [link(f"bin/{name}", "busybox") for name in EXTRA_APPLETS]
-    entries += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
-    for library in sorted(shared_libraries(list(programs)) if programs else ()):
-        entries.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
-    layers = (busybox(), layer(folder("tmp", 0o1777), *entries))
+    applets = [link(f"bin/{name}", "busybox") for name in EXTRA_APPLETS]
+    layers = (busybox(), layer(folder("tmp", 0o1777), *applets, *host_programs(*programs)))
     return image_layers.archive(IMAGE, *layers, Env=["PATH=/bin"], Cmd=["sh"])

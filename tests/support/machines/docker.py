@@ -1,14 +1,19 @@
 """The host's Docker Engine on a lab machine. It needs the requirements in `REQUIREMENTS`."""
 
+import json
+
+from pybernetes.machinery.resource import Json
+
 from .machine import Machine
 
 REQUIREMENTS = ("dockerd", "iptables", "systemd")
 
 
-def start_docker(machine: Machine) -> None:
+def start_docker(machine: Machine, settings: Json | None = None) -> None:
     """Start the engine at the default socket of a machine that has systemd."""
     machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
-    (settings := machine.directory / "daemon.json").write_text("{}")
+    config_file = machine.directory / "daemon.json"
+    config_file.write_text(json.dumps(settings or {}))
     machine.run(
         "systemd-run",
         "--unit=docker",
@@ -16,6 +21,6 @@ def start_docker(machine: Machine) -> None:
         "--property=Delegate=yes",
         "dockerd",
         f"--data-root={machine.directory}/docker",
-        f"--config-file={settings}",
+        f"--config-file={config_file}",
         "--exec-opt=native.cgroupdriver=cgroupfs",
     )

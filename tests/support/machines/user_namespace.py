@@ -50,7 +50,7 @@ def _main() -> None:
         netlink.add_pair("cable", netlink.index("lan") or 0, "lan", b"\2\0\0\0\0\2", worker)
         _configure(netlink, "lan", SERVER, "cable")
     flags = ("--multi-machine", f"--api-address={SERVER}", "--machine-name=server")
-    _pybernetes("server", "up", *flags, "--runtime=process", "--images=never")
+    _pybernetes("server", "up", *flags, "--runtime=process")
     token = _pybernetes("server", "token", "create").strip()
     with entered(worker, "net"), Netlink() as netlink:
         _configure(netlink, "lan", WORKER)

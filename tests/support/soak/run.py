@@ -101,9 +101,7 @@ def run(
     The cluster is stopped afterwards; its files are kept.
     """
     result = Result()
-    cluster = LocalCluster(
-        directory / "cluster", runtime=runtime, images="always", transport=transport
-    )
+    cluster = LocalCluster(directory / "cluster", runtime=runtime, transport=transport)
     with FailingRegistry() as registry:
         try:
             _up(cluster, directory)
@@ -131,7 +129,7 @@ def _up(cluster: LocalCluster, directory: Path) -> None:
     }
     env = {**os.environ, **{f"PYBERNETES_{name}": str(each) for name, each in settings.items()}}
     local_cluster.run(*cluster.up_command, f"--certificate-lifetime={LIFETIME_S}s", env=env)
-    provide_python_image(cluster.data_dir, cluster.runtime)
+    provide_python_image(cluster)
 
 
 class _Soak:
