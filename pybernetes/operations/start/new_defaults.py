@@ -4,6 +4,10 @@ from pybernetes.cluster import migrations
 from pybernetes.cluster.settings import HOST, format_flags
 from pybernetes.cluster.spec import ClusterSpec
 
+HIDDEN_FILES = (
+    "After that, an image's VOLUME below a mount hides the files that the mount has there."
+)
+
 
 def take_notes(spec: ClusterSpec) -> list[str]:
     """Return the note for a cluster that has just been migrated, if it needs one."""
@@ -12,10 +16,11 @@ def take_notes(spec: ClusterSpec) -> list[str]:
     if not (is_due and flags):
         return []
     place = " on each machine" if spec.machine else ""
+    risk = "" if spec.strict else f" {HIDDEN_FILES}"
     return [
         f"Note: this cluster keeps its settings ({' '.join(flags)}), while a new one behaves as"
         f" Kubernetes does. To get the new defaults, run{place}"
-        " `pybernetes down && pybernetes up --strict`."
+        f" `pybernetes down && pybernetes up --strict`.{risk}"
     ]
 
 

@@ -145,7 +145,7 @@ def test_traced_pod_that_cannot_start_names_noexec(user, pyb_factory):
     spec = {"containers": [container], "restartPolicy": "Never"}
     create(user.home / "data", user.networks)
     with remounted(user.home, NOEXEC):
-        up_output = run(*prefix, PYBERNETES, "up", "--full", f"--owner={os.getpid()}")
+        up_output = run(*prefix, PYBERNETES, "up", f"--owner={os.getpid()}")
         run(*prefix, PYBERNETES, "load", "box.tar")
         with pyb_factory.existing(user.spec.kubeconfig) as cluster:
             pyb = cluster.in_namespace("default")

@@ -117,12 +117,12 @@ def test_a_rootless_cluster_isolates_its_pod(tmp_path, proc_options):
 
 
 @pytest.mark.needs("busybox")
-def test_a_strict_rootless_cluster_runs_an_image(tmp_path):
+def test_a_default_rootless_cluster_runs_an_image(tmp_path):
     with rootless_user() as user, entered_odd_host(tmp_path / "host", "noatime,hidepid=2") as host:
         prefix = (*host, *user.prefix, f"KUBECONFIG={user.home}/data/kubeconfig")
         kubectl = (*prefix, "kubectl")
         try:
-            run(PYBERNETES, "up", "--strict", f"--owner={os.getpid()}", prefix=prefix)
+            run(PYBERNETES, "up", f"--owner={os.getpid()}", prefix=prefix)
             user.load(archive("app:1", busybox(), Env=["PATH=/bin"]))
             run(*kubectl, "wait", "--for=create", "serviceaccount/default")
             run(*kubectl, "run", "app", "--image=app:1", "--", "sleep", "900")

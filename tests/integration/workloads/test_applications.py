@@ -1,4 +1,4 @@
-"""PostgreSQL, Redis and Alertmanager do their jobs on an ordinary user's --full cluster."""
+"""PostgreSQL, Redis and Alertmanager do their jobs on an ordinary user's cluster."""
 
 import json
 import shutil

@@ -46,7 +46,7 @@ def test_copies_have_every_acknowledged_write_and_then_go_their_own_ways() -> No
         def start(name: str, *flags: str) -> PreparedCluster:
             return stacks[name].enter_context(started(user, name, *flags))
 
-        original = start("original", "--full")
+        original = start("original")
         original.install(write_images(user.home), ORDERS)
         containers = original.kubectl("get", "pods", CONTAINERS)
         with original.taking_writes() as acknowledged:

@@ -112,6 +112,7 @@ def test_an_old_cluster_hears_of_the_new_defaults_once(tmp_path):
     migrations.run(tmp_path)
     (note,) = new_defaults.take_notes(spec)
     assert "(--no-strict --images=auto --rootless-network=host)" in note
+    assert "VOLUME below a mount hides the files" in note
     flag = f"--data-dir {tmp_path}"
     commands = f"`pybernetes down {flag} && pybernetes up {flag} --strict`"
     assert commands in hints.for_cluster(note, tmp_path)
