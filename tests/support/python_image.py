@@ -1,4 +1,4 @@
-"""Builds an image with Python and a shell, for tests on machines without a registry."""
+"""Builds an image with Python, for tests on machines without a registry."""
 
 import io
 import shutil
@@ -10,8 +10,8 @@ from pathlib import Path
 from examples.demo_image import ENV as ENV
 from examples.demo_image import add_python
 
-from . import image_layers, shell_image
-from .image_layers import Entry, layer, link
+from . import image_layers
+from .image_layers import APPLETS
 from .local_cluster import LocalCluster
 
 IMAGE = "python:3.14-slim"
@@ -19,7 +19,7 @@ IMAGE = "python:3.14-slim"
 
 
 def ensure_python_image() -> None:
-    """Build the image in Docker, unless it is there already."""
+    """Build the image from the running Python and busybox, unless Docker already has it."""
     exit_code = subprocess.run(
         ["docker", "image", "inspect", IMAGE], capture_output=True, check=False
     ).returncode
@@ -56,10 +56,20 @@ def python_archive(*aliases: str) -> bytes:
 @cache
 def python_layer() -> bytes:
     """Return the files of the image as an archive."""
-    entries = [*shell_image.files(), link("bin/python3", "/usr/local/bin/python3")]
-    if busybox := shutil.which("busybox"):  # only long tests call it
-        entries.append(Entry("bin/busybox", Path(busybox).read_bytes(), mode=0o755))
-    content = io.BytesIO(layer(*entries))
-    with tarfile.open(fileobj=content, mode="a", format=tarfile.GNU_FORMAT) as tar:
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w", format=tarfile.GNU_FORMAT) as tar:
         add_python(tar)
+        links = {"python3": "/usr/local/bin/python3"}
+        if busybox := shutil.which("busybox"):  # the quick tests need no shell
+            tar.add(Path(busybox).resolve(), "bin/busybox")
+            links |= dict.fromkeys((*APPLETS, "tar", "false"), "busybox")
+        for name, target in links.items():
+            link = tarfile.TarInfo(f"bin/{name}")
+            link.type = tarfile.SYMTYPE
+            link.linkname = target
+            tar.addfile(link)
+        scratch = tarfile.TarInfo("tmp")
+        scratch.type = tarfile.DIRTYPE
+        scratch.mode = 0o1777
+        tar.addfile(scratch)
     return content.getvalue()

@@ -6,13 +6,12 @@ It needs neither a registry nor busybox, so the quick tests can use it on any ma
 from functools import cache
 
 from . import image_layers
-from .image_layers import Entry, folder, host_programs, layer
+from .image_layers import folder, host_programs, layer
 
 IMAGE = "shell:1"
 PROGRAMS = (
     "sh",
     "cat",
-    "dd",
     "echo",
     "env",
     "false",
@@ -22,8 +21,6 @@ PROGRAMS = (
     "mkdir",
     "rm",
     "sleep",
-    "stat",
-    "tar",
     "test",
     "touch",
     "true",
@@ -33,9 +30,5 @@ PROGRAMS = (
 @cache
 def archive() -> bytes:
     """Return the image as `docker save` writes it."""
-    return image_layers.archive(IMAGE, layer(*files()), Env=["PATH=/bin"], Cmd=["sh"])
-
-
-def files() -> list[Entry]:
-    """Return the files of the image."""
-    return [*host_programs(*PROGRAMS), folder("tmp", 0o1777)]
+    files = layer(*host_programs(*PROGRAMS), folder("tmp", 0o1777))
+    return image_layers.archive(IMAGE, files, Env=["PATH=/bin"], Cmd=["sh"])
