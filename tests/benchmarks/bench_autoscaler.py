@@ -20,7 +20,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from tests.benchmarks.results import compare_with_baseline
-from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster
 
 ROUNDS = 5
 PODS = 10_000
@@ -87,7 +87,7 @@ def simulated_s(program: Path, pods: int, *, is_compared: bool) -> float:
         cluster = LocalCluster(Path(directory, "simulated"), nodes=0, program=program)
         configure(file := Path(directory, "groups.yaml"), 0)
         try:
-            run(*cluster.up_command, f"--simulated-config={file}")
+            cluster.up(f"--simulated-config={file}")
             return asyncio.run(simulated(cluster, file, pods, is_compared=is_compared))
         finally:
             cluster.down()
@@ -114,7 +114,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         cluster = LocalCluster(Path(directory, "real"))
         try:
-            run(*cluster.up_command, "--node-cpu=1", f"--max-nodes={ROUNDS + 1}")
+            cluster.up("--node-cpu=1", f"--max-nodes={ROUNDS + 1}")
             asyncio.run(real(cluster))
         finally:
             cluster.down()

@@ -14,7 +14,7 @@ from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.image_registry import ImageRegistry
 from tests.support.kubectl_session import Session
-from tests.support.local_cluster import LocalCluster, run, with_images
+from tests.support.local_cluster import LocalCluster, with_images
 from tests.support.local_containerd import local_containerd
 from tests.support.machines.lab import Lab
 from tests.support.python_image import ensure_python_image, provide_python_image
@@ -104,7 +104,7 @@ def transport_clusters(
             stores = 3 if transport == "grpcio" else 1  # the demo kills the leader of three
             directory = tmp_path_factory.mktemp(transport) / "c"
             instance = LocalCluster(directory, stores=stores, transport=transport)
-            run(*instance.up_command, env=without_ngh2 if transport == "grpcio" else None)
+            instance.up(env=without_ngh2 if transport == "grpcio" else None)
             stack.callback(instance.down)
             provide_python_image(instance)
             return instance

@@ -54,10 +54,10 @@ class LocalCluster:
             spec.data_dir, spec.stores, spec.nodes, spec.runtime, spec.api_port, images=spec.images
         )
 
-    def up(self) -> str:
+    def up(self, *flags: str, env: dict[str, str] | None = None) -> str:
         """Start the cluster; return the command's output. Raises AssertionError on failure."""
         is_new = not (self.data_dir / "cluster.json").exists()
-        output = run(*self.up_command)
+        output = run(*self.up_command, *flags, env=env)
         runs_images = self.nodes and self.runtime == "process" and self.images != "never"
         if is_new and runs_images and self.loads_shell:
             self.load(shell_image.archive())

@@ -24,7 +24,7 @@ from pybernetes.linux.pids import start_time
 from pybernetes.services.apiserver.workers import sockets
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess
 from tests.support.custom_resources import define
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster
 from tests.support.scrapes import Scrape
 from tests.support.waiting import until, until_logged
 
@@ -193,7 +193,7 @@ def test_no_worker_starts_between_an_upgrade_and_the_next_up(tmp_path, monkeypat
         return (cluster.spec.logs / "apiserver.log").read_text().count("no worker is started")
 
     try:
-        run(*cluster.up_command, "--apiserver-workers=2")
+        cluster.up("--apiserver-workers=2")
         (installed / "new_module.py").touch()
         os.kill(*workers(), signal.SIGKILL)
         until(refusals, 1)
@@ -242,7 +242,7 @@ def test_workers_end_with_the_first_one_even_if_frozen(server):
 def test_a_cluster_with_three_workers_settles(tmp_path, transport):
     cluster = LocalCluster(tmp_path / "c", nodes=0, simulated_nodes=2, transport=transport)
     try:
-        run(*cluster.up_command, "--apiserver-workers=3")
+        cluster.up("--apiserver-workers=3")
         assert len(children(cluster.processes()["apiserver"]["pid"])) == 2
         cluster.kubectl("create", "deployment", "web", "--image=web", "--replicas=4")
         cluster.settle()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster
 from tests.support.paths import ROOT
 
 pytest_plugins = "pytester"
@@ -52,7 +52,7 @@ def test_a_crash_fails_a_test_unless_it_is_expected(pytester: pytest.Pytester) -
 def test_a_crash_fails_pybernetes_chaos(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(BUG)
     cluster = LocalCluster(tmp_path / "cluster", runtime="fake")
-    run(*cluster.up_command, env={**os.environ, "PYTHONPATH": str(tmp_path)})
+    cluster.up(env={**os.environ, "PYTHONPATH": str(tmp_path)})
     try:
         (cluster.data_dir / "crash").touch()
         flags = ("--seconds=2", "--faults=kill", "--targets=scheduler")

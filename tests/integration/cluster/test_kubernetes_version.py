@@ -17,7 +17,7 @@ ABSENT = re.compile("resource(claim|slice)|deviceclass|servicecidr|ipaddress|att
 
 
 def up(cluster: LocalCluster, *flags: str) -> None:
-    run(*cluster.up_command, *flags)
+    cluster.up(*flags)
     cluster.settle()
 
 

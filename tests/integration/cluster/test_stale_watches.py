@@ -15,7 +15,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.transports import Pair
 from pybernetes.operations.faults import service_faults
 from tests.support.http_client import fetch
-from tests.support.local_cluster import LocalCluster, failing, run
+from tests.support.local_cluster import LocalCluster, failing
 from tests.support.waiting import until, until_logged
 
 pytestmark = pytest.mark.needs("kubectl")
@@ -28,7 +28,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LocalClu
     """A cluster whose certificates expire before its watches count as stale."""
     new_cluster = LocalCluster(tmp_path / "c", runtime="fake", transport=request.param)
     try:
-        run(*new_cluster.up_command, "--certificate-lifetime=10s")
+        new_cluster.up("--certificate-lifetime=10s")
         yield new_cluster
     finally:
         new_cluster.down()

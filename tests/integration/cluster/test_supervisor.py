@@ -16,6 +16,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.pids import wait_gone
 from pybernetes.operations.faults import service_faults
 from pybernetes.testing.ports import free_port
+from tests.support import shell_image
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.paths import ROOT
 from tests.support.small_disk import small_disk
@@ -115,7 +116,7 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
     cluster.data_dir.mkdir(mode=0o755)
     data_dir_flag = f"--data-dir={cluster.data_dir}"
     setting = "PYBERNETES_APISERVER_DISABLE_ADMISSION_PLUGINS"
-    run(*cluster.up_command, env={**os.environ, setting: "ServiceAccount"})
+    cluster.up(env={**os.environ, setting: "ServiceAccount"})
     try:
         assert cluster.data_dir.stat().st_mode & 0o777 == 0o700
         container = start_pod(cluster)
@@ -159,6 +160,7 @@ def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_
     cluster = LocalCluster(tmp_path / "c")
     run(*command, *cluster.up_command[1:], env=env)
     try:
+        cluster.load(shell_image.archive())
         container = start_pod(cluster)
         assert "has changed" not in run(*command, *cluster.up_command[1:], env=env)
         source = installed / "services" / "proxy" / "__main__.py"
@@ -242,7 +244,7 @@ def test_up_replaces_deleted_credentials_of_a_running_cluster_but_no_signing_key
     with running(LocalCluster(tmp_path / "c")) as cluster:
         for name in ("kubeconfig", "pki/scheduler.key"):
             (cluster.data_dir / name).unlink()
-        run(*cluster.up_command)
+        cluster.up()
         cluster.kubectl("get", "nodes")
         assert (cluster.data_dir / "pki/scheduler.key").exists()
         (cluster.data_dir / "pki/sa.key").unlink()

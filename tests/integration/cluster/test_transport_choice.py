@@ -55,7 +55,7 @@ def test_only_a_new_cluster_gets_the_default_transport(cluster: LocalCluster) ->
 
 @pytest.mark.parametrize(("flags", "transport"), [((), "grpcio"), (("--transport=h2",), "h2")])
 def test_simulated_nodes_use_the_same_default(cluster: LocalCluster, flags, transport: str) -> None:
-    run(*cluster.up_command, "--simulated-nodes=2", *flags)
+    cluster.up("--simulated-nodes=2", *flags)
     assert_runs_on(cluster, transport)
 
 
@@ -63,14 +63,14 @@ def test_the_flag_overrides_the_variable_which_overrides_the_saved_transport(
     cluster: LocalCluster,
 ) -> None:
     on_h2 = {**os.environ, VARIABLE: "h2"}
-    run(*cluster.up_command, "--transport=grpcio", env=on_h2)
+    cluster.up("--transport=grpcio", env=on_h2)
     assert_runs_on(cluster, "grpcio")
     assert VARIABLE not in launch.read(cluster.spec).settings
     assert "is running with another value" in failing(*cluster.up_command[1:], env=on_h2)
-    run(*cluster.up_command, env={**os.environ, VARIABLE: "grpcio"})
+    cluster.up(env={**os.environ, VARIABLE: "grpcio"})
     cluster.down()
 
-    run(*cluster.up_command, env=on_h2)
+    cluster.up(env=on_h2)
     assert_runs_on(cluster, "h2")
 
 

@@ -74,7 +74,7 @@ def test_selected_controllers_persist_across_down(tmp_path: Path) -> None:
     refusal = failing(*map(str, cluster.up_command[1:]), "--controllers=*,-deploy")
     assert '--controllers: "-deploy" is not in the list of known controllers' in refusal
     try:
-        run(*cluster.up_command, "--controllers=garbagecollector,namespace-controller")
+        cluster.up("--controllers=garbagecollector,namespace-controller")
         cluster.down()
         cluster.up()
         cluster.kubectl("create", "deployment", "app", "--image=shell:1")
@@ -206,7 +206,7 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
 def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with subprocess.Popen(["sleep", "900"]) as owner:
-        run(*cluster.up_command, f"--owner={owner.pid}")
+        cluster.up(f"--owner={owner.pid}")
         supervisor = run_dir.supervisor_pid(cluster.data_dir / "run")
         assert supervisor is not None
         owner.kill()

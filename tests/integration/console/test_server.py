@@ -27,7 +27,7 @@ from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.console_client import Console, running_console
-from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing
 
 
 @pytest.fixture(scope="module")
@@ -302,7 +302,7 @@ async def test_the_console_reloads_the_admin_certificate_or_reports_its_expiry(
     cluster = LocalCluster(tmp_path / "c")
     with ExitStack() as stack:
         stack.callback(cluster.down)
-        run(*cluster.up_command, "--certificate-lifetime=20s")
+        cluster.up("--certificate-lifetime=20s")
         reloading = stack.enter_context(running_console("--data-dir", cluster.data_dir))
         copied = stack.enter_context(running_console("--kubeconfig", cluster.kubeconfig))
         async with reloading.page() as page, copied.page() as expiring:

@@ -354,10 +354,6 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         except OSError:  # the process has exited or belongs to another user
             return ""
 
-    def parent_of(pid: int) -> int:
-        fields = Path(f"/proc/{pid}/status").read_text().split()
-        return int(fields[fields.index("PPid:") + 1])
-
     holder = run_dir.running_pids(rootless.spec.run)["network"]
     cluster_namespace = user_namespace_of(Path("/proc", str(holder)))
     inside = [
@@ -365,12 +361,10 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         for each in Path("/proc").glob("[0-9]*")
         if user_namespace_of(each) == cluster_namespace
     ]
-    servers = [pid for pid in inside if pid != holder]
-    assert len(servers) == len(rootless.pods())
-    # A server's parent is its shim, which stays outside the namespaces.
-    shims = [parent_of(pid) for pid in servers]
+    # The holder, the node agent, and the shim and the server of each pod.
+    assert len(inside) == 2 + 2 * len(rootless.pods())
     rootless.run("down")
-    assert [pid for pid in inside + shims if not wait_gone(pid, WAIT_S)] == []
+    assert [pid for pid in inside if not wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 

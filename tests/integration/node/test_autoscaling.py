@@ -232,7 +232,7 @@ def test_the_documented_example_runs_across_down_and_up(tmp_path: Path) -> None:
     up, *others = steps((ROOT / "docs/node-autoscaling.md").read_text(), "autoscaling")
     local = LocalCluster(tmp_path / "cluster")
     try:
-        run(*local.up_command, *up.command.split()[2:])
+        local.up(*up.command.split()[2:])
         for step in others:
             program, *arguments = shlex.split(step.command, comments=True)
             if program == "kubectl":

@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.services.nodeagent.core.pods.observed import Phase
 from tests.support.builders import pod_tree
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster
 from tests.support.local_containerd import LocalContainerd, containers
 from tests.support.requirements import require_runtime
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
@@ -89,7 +89,7 @@ def test_cluster_runs_on_containerd(cni, request, kubectl: None, tmp_path: Path)
     get = request.getfixturevalue
     containerd = get("containerd") if cni == "ours" else get("engine").address
     cluster = LocalCluster(tmp_path / "cluster", runtime="cri")
-    run(*cluster.up_command, f"--cri-socket={containerd}")
+    cluster.up(f"--cri-socket={containerd}")
     try:
         command = ["sh", "-c", "echo hello; trap exit TERM; sleep 1000 & wait"]
         pod = pod_tree("web", containers=[{"name": "main", "image": IMAGE, "command": command}])

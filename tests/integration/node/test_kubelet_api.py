@@ -218,7 +218,7 @@ def over_websocket(node: Node, path: str, protocol: str, stdin: bytes) -> list[b
 
 @pytest.mark.parametrize("protocol", [channels.V5, channels.V4])
 def test_exec_and_attach_work_over_websockets(node: Node, protocol: str) -> None:
-    path = f"/exec/{POD}/asked?command=head&command=-n1&input=1&output=1"
+    path = f"/exec/{POD}/echo?command=head&command=-n1&input=1&output=1"
     *_, stdout, outcome = over_websocket(node, path, protocol, b"hello\n")
     assert stdout == b"\1hello\n"
     assert (outcome[0], json.loads(outcome[1:])["status"]) == (channels.OUTCOME, "Success")
@@ -286,7 +286,7 @@ def test_standard_kubelet_and_cadvisor_metrics_are_exported(node: Node) -> None:
             for line in cadvisor.splitlines()
             if line.startswith(f'container_{name}{{container="asked"') and labels in line
         ]
-        assert 'image="python:3.14-slim"' in line
+        assert 'image="docker.io/library/python:3.14-slim"' in line
         assert float(line.split()[-1]) > 0
     assert 'container_memory_working_set_bytes{container="",id="/"' in cadvisor
     assert "\nmachine_memory_bytes " in cadvisor

@@ -4,12 +4,14 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import grpc
 import pytest
 
 from pybernetes.linux import mounting
 from pybernetes.testing import csi_driver
+from tests.support.image_layers import archive, host_libraries, layer
 from tests.support.local_cluster import LocalCluster, running
-from tests.support.python_image import provide_python_image
+from tests.support.python_image import ENV, IMAGE, python_layer
 from tests.support.waiting import until
 
 from .test_pod_volumes import _storage, apply, pod, wait_for_logs, wait_for_state
@@ -42,6 +44,12 @@ asyncio.run(main())
 PYTHON = {sys.prefix, sys.base_prefix, str(Path(csi_driver.__file__).parents[2])}
 
 
+def image_for_grpcio() -> bytes:
+    """Return the Python image, with the shared libraries that the mounted grpcio links."""
+    libraries = host_libraries(list(Path(grpc.__file__).parent.rglob("*.so")))
+    return archive(IMAGE, python_layer(), layer(*libraries), Env=list(ENV))
+
+
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """A cluster whose data directory is on a shared mount, whatever the host's are."""
@@ -51,7 +59,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         for flags in (mounting.MS.PRIVATE, mounting.MS.SHARED):
             mounting.mount("none", top, flags=flags)
         with running(LocalCluster(top / "c")) as cluster:
-            provide_python_image(cluster)
+            cluster.load(image_for_grpcio())
             yield cluster
     finally:
         mounting.unmount_below(top)

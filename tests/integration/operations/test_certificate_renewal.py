@@ -30,7 +30,7 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
     cluster = LocalCluster(tmp_path / "c", stores=3)
     data_dir_flag = f"--data-dir={cluster.data_dir}"
     try:
-        run(*cluster.up_command, "--certificate-lifetime=20s")
+        cluster.up("--certificate-lifetime=20s")
         spec = cluster.spec
         start_pod(cluster, "first")
         supervisor = run_dir.supervisor_pid(spec.run)

@@ -23,7 +23,7 @@ def cluster(tmp_path_factory):
         run("ip", "link", "set", "lo", "up")
         instance = LocalCluster(data_dir, nodes=2)
         # With an API address, the nodes share the machine's ports, as they do on Docker.
-        run(*instance.up_command, "--api-address=127.0.0.2")
+        instance.up("--api-address=127.0.0.2")
         with running(instance) as cluster:
             yield cluster
 

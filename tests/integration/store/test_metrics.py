@@ -11,7 +11,7 @@ import pytest
 
 from pybernetes.testing.ports import free_port
 from tests.support.http_client import fetch
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster
 from tests.support.local_store import LocalStore, local_store
 
 TIMEOUT_S = 30.0
@@ -156,7 +156,7 @@ def test_up_keeps_the_metrics_address_from_env_when_adding_a_node(tmp_path: Path
     address = f"127.0.0.1:{free_port()}"
     environment = {**os.environ, "PYBERNETES_STORE_METRICS_LISTEN": address}
     try:
-        run(*cluster.up_command, env=environment)
+        cluster.up(env=environment)
         pid = cluster.processes()["store-1"]["pid"]
         replace(cluster, nodes=2).up()
         assert cluster.processes()["store-1"]["pid"] == pid

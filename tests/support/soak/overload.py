@@ -19,7 +19,6 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.rest import Rest, path_of
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
-from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
 from tests.support.waiting import STALL_S
 
@@ -59,7 +58,7 @@ def run(
             await _overload(cluster, writers, seconds, seen)
 
     try:
-        local_cluster.run(*cluster.up_command, env=env)
+        cluster.up(env=env)
         pids = usage.pids(cluster.spec)
         try:
             uvloop.run(search_and_overload())

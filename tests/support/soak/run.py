@@ -23,7 +23,6 @@ import orjson
 
 from pybernetes.operations.faults import service_faults
 from pybernetes.primitives.dataclass import dataclass
-from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
 from tests.support.python_image import provide_python_image
 
@@ -128,7 +127,7 @@ def _up(cluster: LocalCluster, directory: Path) -> None:
         "NODEAGENT_CONFIG": kubelet,
     }
     env = {**os.environ, **{f"PYBERNETES_{name}": str(each) for name, each in settings.items()}}
-    local_cluster.run(*cluster.up_command, f"--certificate-lifetime={LIFETIME_S}s", env=env)
+    cluster.up(f"--certificate-lifetime={LIFETIME_S}s", env=env)
     provide_python_image(cluster)
 
 
