@@ -59,7 +59,7 @@ spec:
       volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
       containers:
       - name: main
-        image: none
+        image: shell:1
         command: [sh, -c, "while sleep 1; do dd if=/dev/zero of=/data/f count=8 conv=fsync; done"]
         volumeMounts: [{name: data, mountPath: /data}]
         resources: {limits: {cpu: 100m, memory: 64Mi}}

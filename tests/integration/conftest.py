@@ -14,7 +14,7 @@ from pybernetes.pytest import Cluster, Clusters
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 from tests.support.image_registry import ImageRegistry
 from tests.support.kubectl_session import Session
-from tests.support.local_cluster import LocalCluster, with_images
+from tests.support.local_cluster import LocalCluster, load_images
 from tests.support.local_containerd import local_containerd
 from tests.support.machines.lab import Lab
 from tests.support.python_image import ensure_python_image, provide_python_image
@@ -73,7 +73,7 @@ def cluster(
 @pytest.fixture(scope="session")
 def pyb_cluster(pyb_cluster: Cluster) -> Cluster:
     """The shared cluster, with the shell image."""
-    return with_images(pyb_cluster)
+    return load_images(pyb_cluster)
 
 
 @pytest.fixture(scope="session")

@@ -182,12 +182,14 @@ class LocalCluster:
         return Lines(["kubectl", *arguments], self.environment)
 
 
-def with_images(cluster: Cluster, *archives: bytes) -> Cluster:
+def load_images(cluster: Cluster, *archives: bytes) -> Cluster:
     """Give a cluster of the pytest plugin the shell image and these others; return the cluster.
 
     Unlike `pyb.load`, this leaves the run's other clusters without them.
     """
     assert cluster.spec is not None
+    if cluster.spec.runtime == "fake":  # the default on macOS
+        return cluster
     for archive in (shell_image.archive(), *archives):
         LocalCluster.of(cluster.spec).load(archive)
     return cluster

@@ -13,6 +13,7 @@ from examples.demo_image import add_python
 from . import image_layers
 from .image_layers import APPLETS
 from .local_cluster import LocalCluster
+from .shell_image import shell_layer
 
 IMAGE = "python:3.14-slim"
 """The image that the examples use; tests build it locally instead of pulling it."""
@@ -47,10 +48,9 @@ def provide_python_image(cluster: LocalCluster) -> None:
 
 
 def python_archive(*aliases: str) -> bytes:
-    """Return the image as `docker save` writes it."""
-    return image_layers.archive(
-        IMAGE, python_layer(), aliases=aliases, Env=list(ENV), Cmd=["python3"]
-    )
+    """Return the image as `docker save` writes it. It has a shell, even without busybox."""
+    layers = (shell_layer(), python_layer())
+    return image_layers.archive(IMAGE, *layers, aliases=aliases, Env=list(ENV), Cmd=["python3"])
 
 
 @cache
@@ -60,7 +60,7 @@ def python_layer() -> bytes:
     with tarfile.open(fileobj=content, mode="w", format=tarfile.GNU_FORMAT) as tar:
         add_python(tar)
         links = {"python3": "/usr/local/bin/python3"}
-        if busybox := shutil.which("busybox"):  # the quick tests need no shell
+        if busybox := shutil.which("busybox"):
             tar.add(Path(busybox).resolve(), "bin/busybox")
             links |= dict.fromkeys((*APPLETS, "tar", "false"), "busybox")
         for name, target in links.items():

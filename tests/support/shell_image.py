@@ -12,6 +12,7 @@ IMAGE = "shell:1"
 PROGRAMS = (
     "sh",
     "cat",
+    "dd",
     "echo",
     "env",
     "false",
@@ -20,15 +21,30 @@ PROGRAMS = (
     "ls",
     "mkdir",
     "rm",
+    "rmdir",
+    "sha256sum",
     "sleep",
     "test",
     "touch",
     "true",
+    "wc",
 )
+BUSYBOX = "busybox:1.37"
+"""The name by which the manual's examples get this image."""
+
+
+def archive(*aliases: str) -> bytes:
+    """Return the image as `docker save` writes it."""
+    return image_layers.archive(
+        IMAGE,
+        shell_layer(),
+        aliases=aliases,
+        Env=["PATH=/bin"],
+        Cmd=["sh"],
+    )
 
 
 @cache
-def archive() -> bytes:
-    """Return the image as `docker save` writes it."""
-    files = layer(*host_programs(*PROGRAMS), folder("tmp", 0o1777))
-    return image_layers.archive(IMAGE, files, Env=["PATH=/bin"], Cmd=["sh"])
+def shell_layer() -> bytes:
+    """Return the files of the image as an archive."""
+    return layer(*host_programs(*PROGRAMS), folder("tmp", 0o1777))

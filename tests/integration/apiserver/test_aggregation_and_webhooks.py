@@ -20,7 +20,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from tests.support.local_cluster import with_images
+from tests.support.local_cluster import load_images
 from tests.support.python_image import IMAGE, python_archive
 from tests.support.waiting import until
 
@@ -175,7 +175,7 @@ def api_service(group: str, namespace: str) -> dict[str, Any]:
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory() as up:
-        yield with_images(up, python_archive())
+        yield load_images(up, python_archive())
 
 
 def _check_metrics_api_override(pyb: Pyb, environment: dict[str, str]) -> None:

@@ -370,7 +370,7 @@ async def test_kubectl_works_with_http2_protobuf_logs_and_both_kinds_of_exec(
     assert proxy.requests[-1].message == 'configmaps "a" already exists'
     container = {
         "name": "c",
-        "image": "busybox",
+        "image": "shell:1",
         "command": ["sh", "-c", "echo up; exec sleep 999"],
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}}

@@ -22,7 +22,7 @@ from pybernetes.pytest import Clusters
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
 from tests.support.http_client import fetch
-from tests.support.local_cluster import LocalCluster, with_images
+from tests.support.local_cluster import LocalCluster, load_images
 from tests.support.paths import MANIFESTS
 from tests.support.requirements import require
 from tests.support.scrapes import Scrape
@@ -371,7 +371,7 @@ def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
     """A dedicated cluster, so that no other test's pods affect the counters."""
     require("root")
     with pyb_factory.in_processes() as up:
-        yield LocalCluster.of(with_images(up).spec)
+        yield LocalCluster.of(load_images(up).spec)
 
 
 def test_pod_lifecycle_updates_the_kubelet_metrics(own_cluster: LocalCluster) -> None:

@@ -137,7 +137,7 @@ def test_missing_firewall_rule_is_printed_by_up_why_and_doctor_commands(lab):
     machine = lab.add("laptop")
     outside = lab.add("outside")
     machine.run("nft", "-f", "-", stdin=KILL_SWITCH)
-    output = machine.pybernetes("up", "--runtime=process", "--images=never")
+    output = machine.pybernetes("up", "--runtime=process")
     doctor = (machine.bin / "pybernetes", "doctor", "--json", f"--outside={outside.address}:8000")
     found = checks(machine.attempt(*doctor))
     assert list(failed(found)) == ["firewall", "service", "dns", "api", "egress"]

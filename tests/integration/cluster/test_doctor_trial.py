@@ -79,7 +79,7 @@ def test_a_cluster_that_cannot_start_is_an_error_with_its_cause(home, monkeypatc
 def test_a_stopped_cluster_is_left_alone(home):
     pybernetes = (*as_non_root(), *PYBERNETES)
     try:
-        assert run(*pybernetes, "up", "--full").returncode == 0
+        assert run(*pybernetes, "up").returncode == 0
         assert run(*pybernetes, "down").returncode == 0
         before = contents(home)
         assert checks(run(*as_non_root(), *DOCTOR))["pod"]["message"] == STARTED

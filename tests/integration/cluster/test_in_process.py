@@ -48,9 +48,8 @@ def test_pods_are_cleaned_up_when_the_cluster_stops(tmp_path: Path) -> None:
     async def scenario() -> None:
         container = {"name": "main", "image": "any", "command": ["sleep", "600"]}
         manifest = {"metadata": {"name": "sleeper"}, "spec": {"containers": [container]}}
-        async with running(
-            ClusterSpec(tmp_path / "c", runtime="process"), tmp_path / "keys"
-        ) as spec:
+        requested = ClusterSpec(tmp_path / "c", runtime="process", images="never")
+        async with running(requested, tmp_path / "keys") as spec:
             async with connect(spec.kubeconfig) as client:
                 since = (await client.create(Pod, manifest, "default")).metadata.resource_version
                 async for event in client.watch(Pod, "default", resource_version=since):

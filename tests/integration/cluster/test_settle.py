@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, waiting
-from tests.support.local_cluster import LocalCluster, with_images
+from tests.support.local_cluster import LocalCluster, load_images
 
 SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 
@@ -22,7 +22,7 @@ SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 def local(pyb_factory: Clusters) -> Iterator[LocalCluster]:
     """A dedicated cluster, because these tests create objects that never settle."""
     with pyb_factory.in_processes(nodes=2) as up:
-        yield LocalCluster.of(with_images(up).spec)
+        yield LocalCluster.of(load_images(up).spec)
 
 
 @pytest.fixture

@@ -127,7 +127,7 @@ def test_a_running_cluster_accepts_only_node_count_changes(
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
         pods = cluster.kubectl_json("get", "pods")["items"]
         assert {pod["spec"]["nodeName"] for pod in pods} == {"node-1"}
-        for flag, value in (("--runtime", "fake"), ("--images", "always"), ("--api-port", "1")):
+        for flag, value in (("--runtime", "fake"), ("--images", "never"), ("--api-port", "1")):
             refused = failing("up", f"--data-dir={cluster.data_dir}", f"{flag}={value}")
             assert f"{flag}: Invalid value: {value}: this cluster is running with" in refused
 

@@ -6,11 +6,13 @@ import pytest
 
 from tests.support.console_client import Console, Page, running_console
 from tests.support.local_cluster import LocalCluster, running
+from tests.support.python_image import provide_python_image
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[LocalCluster]:
     with running(LocalCluster(tmp_path_factory.mktemp("console") / "c")) as up:
+        provide_python_image(up)
         yield up
 
 

@@ -6,11 +6,16 @@ import pytest
 import yaml
 
 from pybernetes.machinery import errors
-from tests.support import custom_resources
+from tests.support import custom_resources, shell_image
 from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.needs("kubectl")
 NODE = {"resource": "nodes", "namespace": "", "name": "node-1"}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def images(cluster: LocalCluster) -> None:
+    cluster.load(shell_image.archive("app:1", "app:2"))
 
 
 def apply(cluster: LocalCluster, obj: dict) -> None:
@@ -189,7 +194,14 @@ async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, pag
     rolled_out(cluster, workload(cluster, "StatefulSet", "db", volumes=volumes))
     overrides = json.dumps({"spec": {"terminationGracePeriodSeconds": 1}})
     cluster.kubectl(
-        "run", "bare", "--image=none", f"--overrides={overrides}", "--command", "--", "sleep", "900"
+        "run",
+        "bare",
+        "--image=shell:1",
+        f"--overrides={overrides}",
+        "--command",
+        "--",
+        "sleep",
+        "900",
     )
     cluster.kubectl("create", "pdb", "keep-db", "--selector=app=db", "--min-available=1")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")

@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import time
 
 import pytest
@@ -16,6 +15,7 @@ from pybernetes.machinery import errors
 from tests.support import custom_resources
 from tests.support.console_client import Page, running_console, token_kubeconfig
 from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import IMAGE
 
 pytestmark = pytest.mark.needs("kubectl")
 
@@ -31,8 +31,8 @@ def core(kind: str, name: str, namespace: str = "default", **more: object) -> di
 
 
 def python_pod(name: str, program: str, restart: str = "Always", **container: object) -> dict:
-    command = [sys.executable, "-uc", f"import os, sys, time\n{program}"]
-    containers = [{"name": "main", "image": "none", "command": command, **container}]
+    command = ["python3", "-uc", f"import os, sys, time\n{program}"]
+    containers = [{"name": "main", "image": IMAGE, "command": command, **container}]
     spec = {"containers": containers, "restartPolicy": restart, "terminationGracePeriodSeconds": 1}
     return core("Pod", name, spec=spec)
 

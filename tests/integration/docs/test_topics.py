@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from pybernetes.pytest import Pyb
+from tests.support import shell_image
 from tests.support.document_steps import Step, steps
+from tests.support.local_cluster import LocalCluster
 from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
@@ -24,6 +26,11 @@ PAGES = (
     "storage",
     "workloads",
 )
+
+
+@pytest.fixture(scope="module", autouse=True)
+def images(small_cluster: LocalCluster) -> None:
+    small_cluster.load(shell_image.archive(shell_image.BUSYBOX))
 
 
 def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:

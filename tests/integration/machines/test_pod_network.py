@@ -51,6 +51,7 @@ def manifest(kind, name, spec, api_version="v1", **metadata):
 
 
 def idle_pod(node):
+    """Return a pod that needs the shell image, unless its cluster runs the host's programs."""
     ports = [{"containerPort": PORT, "hostPort": HOST_PORT}]
     main = {"name": "main", "image": "shell:1", "ports": ports}
     main["command"] = ["sh", "-c", "echo started; exec sleep infinity"]

@@ -168,17 +168,17 @@ def kill_programs(machine: Machine, spared: set[int], *, with_shims: bool = True
 
 
 KINDS = {
-    "root": (
+    "root-host-programs": (
         (),
         ["--images=never", "--nodes=2"],
         [pod(OUTLIVES_SHIM), pod(OUTLIVES_SHIM, hostPID=True)],
     ),
-    "strict": ((), ["--strict", "--nodes=2"], [pod(), pod(hostNetwork=True), pod(hostUsers=False)]),
-    "machines": ((), ["--multi-machine", "--images=never"], [pod()]),
-    "rootless": (AS_USER, ["--images=never", "--rootless-network=isolated"], [pod(OUTLIVES_SHIM)]),
-    "full": (AS_USER, ["--full"], [pod(), pod(securityContext={"runAsUser": 1000})]),
+    "root": ((), ["--nodes=2"], [pod(), pod(hostNetwork=True), pod(hostUsers=False)]),
+    "machines": ((), ["--multi-machine"], [pod()]),
+    "rootless-host-programs": (AS_USER, ["--images=never"], [pod(OUTLIVES_SHIM)]),
+    "rootless": (AS_USER, [], [pod(), pod(securityContext={"runAsUser": 1000})]),
     "plain": (AS_USER, ["--images=never", "--rootless-network=host"], [pod(has_volumes=False)]),
-    "traced": ((*AS_USER, *NO_USER_NAMESPACES), ["--full"], [pod()]),
+    "traced": ((*AS_USER, *NO_USER_NAMESPACES), [], [pod()]),
 }
 """The prefix of a cluster's commands, the flags of `up`, and the pods."""
 
@@ -216,7 +216,8 @@ def test_neighbours_and_the_users_own_things_stay(machine, home):
     machine.run("mount", "-t", "tmpfs", "users-data", cluster.data_dir)
     machine.run("mkdir", cluster.data_dir / "clusters")
     for neighbour in neighbours:
-        neighbour.run("pybernetes", "up", PROCESS, "--images=never")
+        neighbour.run("pybernetes", "up", PROCESS)
+        neighbour.load_image()
         neighbour.start_pods(pod())
     shared = home / "shared"
     (shared / "part/disk").mkdir(parents=True)
@@ -231,7 +232,8 @@ def test_neighbours_and_the_users_own_things_stay(machine, home):
     until(lambda: sum("/shim/main.py run " in line for line in state(machine)), len(neighbours))
     spared = machine.pids()
     before = state(machine)
-    cluster.run("pybernetes", "up", PROCESS, "--images=never")
+    cluster.run("pybernetes", "up", PROCESS)
+    cluster.load_image()
     machine.run("mkdir", "-p", volumes)
     machine.run("mount", "-t", "tmpfs", "users-volumes", volumes)
     spec = pod()
@@ -253,7 +255,7 @@ def test_a_cluster_with_the_same_path_in_another_namespace_stays(machine, home, 
     machine.start("unshare", namespaces, "sh", "-c", f"{set_up}; exec sleep 999")
     (pid,) = until(lambda: machine.attempt("pgrep", "-fx", "sleep 999").stdout.split())
     twin = Cluster(machine, home / "data", ("nsenter", f"-t{pid}", namespaces, *user))
-    twin.run("pybernetes", "up", PROCESS, "--images=never", "--rootless-network=isolated")
+    twin.run("pybernetes", "up", PROCESS, "--images=never")  # its mounts hide an image's archive
     twin.start_pods(pod())
     cluster = Cluster(machine, twin.data_dir, user)
 

@@ -8,7 +8,7 @@ spec:
     metadata: {labels: {app: agent}}
     spec:
       nodeSelector: {kubernetes.io/hostname: node-1}
-      containers: [{name: main, image: none, envFrom: [{secretRef: {name: missing}}]}]
+      containers: [{name: main, image: shell:1, envFrom: [{secretRef: {name: missing}}]}]
 ---
 # The second Job also uses up the ResourceQuota.
 apiVersion: batch/v1
@@ -19,7 +19,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      containers: [{name: main, image: none, command: ["false"]}]
+      containers: [{name: main, image: shell:1, command: ["false"]}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress

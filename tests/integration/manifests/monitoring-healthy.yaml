@@ -10,7 +10,7 @@ spec:
       terminationGracePeriodSeconds: 0
       containers:
         - name: main
-          image: none
+          image: shell:1
           command: [sh, -c, "while sleep 1; do :; done"]
           resources: {limits: {cpu: 200m, memory: 64Mi}}
 ---
@@ -24,7 +24,7 @@ spec:
     spec:
       terminationGracePeriodSeconds: 0
       nodeSelector: {kubernetes.io/hostname: node-1}
-      containers: [{name: main, image: none, command: [sleep, infinity]}]
+      containers: [{name: main, image: shell:1, command: [sleep, infinity]}]
 ---
 apiVersion: batch/v1
 kind: Job
@@ -33,7 +33,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      containers: [{name: main, image: none, command: ["true"]}]
+      containers: [{name: main, image: shell:1, command: ["true"]}]
 ---
 apiVersion: v1
 kind: ResourceQuota

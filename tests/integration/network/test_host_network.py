@@ -10,11 +10,13 @@ import yaml
 
 from pybernetes.cluster import host_network
 from pybernetes.services.proxy.core import wire
+from tests.support import shell_image
+from tests.support.machines.clusters import RUNTIME, load_image
 from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.machines.namespaces import entered
 from tests.support.waiting import until
 
-from ..machines.test_bootstrap_kubeconfig import CLOSED, RUNTIME, Worker, up
+from ..machines.test_bootstrap_kubeconfig import CLOSED, Worker, up
 
 pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(240)]
 
@@ -54,7 +56,7 @@ KILL_SWITCH = """table inet vpn {
 
 
 def pod(name, **more):
-    container = {"name": "main", "image": "busybox", "command": ["sleep", "1000"]}
+    container = {"name": "main", "image": "shell:1", "command": ["sleep", "1000"]}
     spec = {"terminationGracePeriodSeconds": 0, "dnsPolicy": "Default", "containers": [container]}
     metadata = {"name": name, "labels": {"app": name}}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec | more}
@@ -63,7 +65,8 @@ def pod(name, **more):
 @contextmanager
 def cluster(host, outside, *flags):
     """Start a cluster with a client pod, and a server pod behind a Service."""
-    host.pybernetes("up", *RUNTIME, *flags)
+    host.pybernetes("up", RUNTIME, *flags)
+    load_image(shell_image.archive(), host)
     host.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(map(pod, ("client", "server"))))
     host.kubectl("expose", "pod/server", f"--port={PORT}", f"--external-ip={EXTERNAL_IP}")
     host.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")
@@ -268,7 +271,7 @@ def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
 def test_another_bridge_can_use_the_same_pod_cidr(lab):
     host = lab.add("host")
     host.run("sh", "-c", "echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables")
-    host.pybernetes("up", *RUNTIME)
+    host.pybernetes("up", RUNTIME)
     host.kubectl("create", "-f", "-", stdin=CLOSED)
     until(lambda: "pybernetes-policy" in host.run("nft", "list", "tables"))
     script = """ip link add kind up type bridge

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.testing.ports import free_port
-from tests.support.local_cluster import with_images
+from tests.support.local_cluster import load_images
 from tests.support.python_image import IMAGE, python_archive
 
 TIMEOUT_S = 30.0
@@ -36,7 +36,7 @@ ECHO = [
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     with pyb_factory(nodes=2) as started:
-        yield with_images(started, python_archive())
+        yield load_images(started, python_archive())
 
 
 def pod(name: str, node: str, program: list[str], **port: object) -> Json:

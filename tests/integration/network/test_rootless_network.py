@@ -215,10 +215,11 @@ def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootles
         "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
         "print(u.urlopen(sys.argv[1], context=any_certificate).url)"
     )
-    client = ("python3", "-IS", "-c", program)
+    arguments = ("-IS", "-c", program)
+    client = ("python3", *arguments)
     assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
     assert (
-        run(sys.executable, *client[1:], f"http://{address}:64080/").strip()
+        run(sys.executable, *arguments, f"http://{address}:64080/").strip()
         == f"https://{address}:64443/"
     )
     flags = ("get", "endpoints", "pybernetes-ingress", "--namespace=kube-system")
@@ -361,8 +362,8 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         for each in Path("/proc").glob("[0-9]*")
         if user_namespace_of(each) == cluster_namespace
     ]
-    # The holder, the node agent, and the shim and the server of each pod.
-    assert len(inside) == 2 + 2 * len(rootless.pods())
+    expected = ["holder", "node agent", *["shim", "server"] * len(rootless.pods())]
+    assert len(inside) == len(expected)
     rootless.run("down")
     assert [pid for pid in inside if not wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []

@@ -16,6 +16,7 @@ from pybernetes.contracts.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STAT
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support import shell_image
 from tests.support.document_steps import steps
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
@@ -233,6 +234,7 @@ def test_the_documented_example_runs_across_down_and_up(tmp_path: Path) -> None:
     local = LocalCluster(tmp_path / "cluster")
     try:
         local.up(*up.command.split()[2:])
+        local.load(shell_image.archive(shell_image.BUSYBOX))
         for step in others:
             program, *arguments = shlex.split(step.command, comments=True)
             if program == "kubectl":

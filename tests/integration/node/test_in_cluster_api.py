@@ -150,7 +150,7 @@ def test_pod_in_a_new_namespace_waits_for_the_default_service_account(
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"name": "early", "namespace": "fresh"},
-            "spec": {"containers": [{"name": "main", "image": "x", "command": ["true"]}]},
+            "spec": {"containers": [{"name": "main", "image": "python:3.14-slim"}]},
         },
     ]
     cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(manifest))

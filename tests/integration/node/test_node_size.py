@@ -15,6 +15,7 @@ from pybernetes.machinery import quantity
 from pybernetes.operations import activity
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find
+from tests.support import shell_image
 from tests.support.document_steps import steps
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 from tests.support.paths import ROOT
@@ -117,6 +118,7 @@ def test_resizing_changes_capacity_limits_and_defaults_under_a_running_pod(clust
 
 
 def test_documented_example_refuses_to_shrink_unless_forced(cluster, tmp_path):
+    cluster.load(shell_image.archive(shell_image.BUSYBOX))
     text = (ROOT / "docs/nodes.md").read_text()
     (tmp_path / "web.yaml").write_text(text.partition("# web.yaml\n")[2].partition("```")[0])
     environment = cluster.environment | {

@@ -127,16 +127,16 @@ def node(request, tmp_path):
         require_runtime(kind)
         flags = [f"--runtime={kind}", f"--api-port={free_port()}"]
         socket = ""
-        if kind == "process":
-            flags.append("--images=never")
-        elif kind == "docker":
+        if kind == "docker":
             ensure_python_image()
-        else:
+        elif kind == "cri":
             socket = stack.enter_context(local_containerd.local_containerd(tmp_path / "cri"))
             flags.append(f"--cri-socket={socket}")
         cluster = Cluster(tmp_path / "cluster", flags, cri_socket=socket)
         stack.callback(cluster.run, "down", "--purge")
         cluster.up()
+        if kind == "process":
+            cluster.local.load(archive(IMAGE, busybox(), Env=["PATH=/bin"]))
         yield cluster
 
 

@@ -54,7 +54,7 @@ spec:
       terminationGracePeriodSeconds: 0
       containers:
       - name: main
-        image: python:3.14-slim
+        image: shell:1
         command: [sleep, "600"]
         resources: {requests: {cpu: 10m}}
 """

@@ -11,7 +11,7 @@ from pybernetes.diagnosis.core.findings import ERROR, Finding, LogRequest, Ref
 from pybernetes.diagnosis.evidence import Gap
 from pybernetes.diagnosis.reading import GETS_MAX, Reader
 from pybernetes.pytest import Cluster, Clusters
-from tests.support.local_cluster import with_images
+from tests.support.local_cluster import load_images
 
 NODES = [f"spare-{number:03}" for number in range(2 * GETS_MAX)]
 RBAC = "rbac.authorization.k8s.io"
@@ -32,7 +32,7 @@ def list_of(*items: dict) -> dict:
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     clusters = Clusters(tmp_path_factory.mktemp("reading"))
     try:
-        cluster = with_images(clusters(controllers=()))
+        cluster = load_images(clusters(controllers=()))
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": item}} for item in NODES]
         cluster.namespace().apply(list_of(*nodes, pod("elsewhere", NODES[-2])))
         yield cluster

@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.pytest import Clusters, waiting
-from tests.support.local_cluster import with_images
+from tests.support.local_cluster import load_images
 
 CRASHING = """
 apiVersion: v1
@@ -21,7 +21,7 @@ spec:
 def pyb(tmp_path_factory):
     clusters = Clusters(tmp_path_factory.mktemp("wait"))
     try:
-        with with_images(clusters()).namespace() as namespace:
+        with load_images(clusters()).namespace() as namespace:
             yield namespace
     finally:
         clusters.close()

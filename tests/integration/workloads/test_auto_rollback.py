@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.contracts import auto_rollback
 from pybernetes.machinery import conditions, well_known
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from tests.support.local_cluster import PYBERNETES, attempt, with_images
+from tests.support.local_cluster import PYBERNETES, attempt, load_images
 from tests.support.waiting import until
 
 KINDS = ("Deployment", "StatefulSet", "DaemonSet")
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.timeout(400)
 @pytest.fixture(scope="module")
 def pyb_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
     with pyb_factory.in_processes() as started:
-        yield with_images(started)
+        yield load_images(started)
 
 
 def workload(kind: str, version: str, *env: str) -> dict:

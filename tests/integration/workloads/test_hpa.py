@@ -15,7 +15,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
-from tests.support.local_cluster import with_images
+from tests.support.local_cluster import load_images
 from tests.support.python_image import python_archive
 
 AUTOSCALING = ("horizontal-pod-autoscaler", "vertical-pod-autoscaler")
@@ -70,7 +70,7 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     """
     controllers = ["*", *(f"-{name}" for name in AUTOSCALING)]
     with pyb_factory(controllers=controllers) as started:
-        yield with_images(started, python_archive())
+        yield load_images(started, python_archive())
 
 
 class _Done(Exception):

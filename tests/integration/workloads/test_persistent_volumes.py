@@ -78,7 +78,7 @@ def test_pvc_gets_the_default_class_and_waits_for_first_consumer(pyb: Pyb) -> No
 
 
 def pod(name: str, claim_name: str) -> Json:
-    container = {"name": "main", "image": "any", "command": ["sleep", "600"]}
+    container = {"name": "main", "image": "shell:1", "command": ["sleep", "600"]}
     container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     scratch = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     volumes = [

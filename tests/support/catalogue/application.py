@@ -146,9 +146,12 @@ class Application:
         deadline_s = time.monotonic() + for_s
         while time.monotonic() < deadline_s:
             time.sleep(POLL_S)
-            self._expect_pods(app, 1, lambda _pod: True)  # fails if a container has failed
+            self._expect_no_failure(app)
             for pod in self.pods(app):
                 _require_alive(pod)
+
+    def _expect_no_failure(self, app: str) -> None:
+        self._expect_pods(app, 1, is_done=lambda _pod: True)
 
     def _expect_pods(self, app: str, count: int, is_done: Callable[[Json], bool]) -> None:
         blocked_since_s: dict[str, float] = {}
