@@ -36,16 +36,7 @@ def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
         cluster.kubectl("run", "brief", "--image=shell:1", "--command", "--", "sleep", "900")
         cluster.kubectl("wait", "pod/brief", "--for=condition=Ready", "--timeout=60s")
         first = cluster.kubectl_json("get", "pod", "brief")["status"]["podIP"]
-        cluster.kubectl(
-            "run",
-            "sleeper",
-            "--image=shell:1",
-            "--restart=Always",
-            "--command",
-            "--",
-            "sleep",
-            "900",
-        )
+        cluster.kubectl("run", "sleeper", "--image=shell:1", "--command", "--", "sleep", "900")
         cluster.kubectl("wait", "pod/sleeper", "--for=condition=Ready", "--timeout=60s")
         cluster.kubectl("delete", "pod", "brief", "--now")
         spec = cluster.spec

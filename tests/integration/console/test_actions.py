@@ -193,16 +193,8 @@ async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, pag
     rolled_out(cluster, workload(cluster, "DaemonSet", "agent"))
     rolled_out(cluster, workload(cluster, "StatefulSet", "db", volumes=volumes))
     overrides = json.dumps({"spec": {"terminationGracePeriodSeconds": 1}})
-    cluster.kubectl(
-        "run",
-        "bare",
-        "--image=shell:1",
-        f"--overrides={overrides}",
-        "--command",
-        "--",
-        "sleep",
-        "900",
-    )
+    flags = ("--image=shell:1", f"--overrides={overrides}")
+    cluster.kubectl("run", "bare", *flags, "--", "sleep", "900")
     cluster.kubectl("create", "pdb", "keep-db", "--selector=app=db", "--min-available=1")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
     node = await page.open("object", **NODE)

@@ -334,7 +334,7 @@ def test_pods_without_a_network_of_their_own_cannot_be_cut_off():
         as_root = Cluster(user.home / "data", ())
         assert "belongs to another user" in as_root.refusal("stop", "node-1")
         user.run("down")
-        up = (PYBERNETES, "up", f"--owner={os.getpid()}")
+        up = (PYBERNETES, "up", "--full", f"--owner={os.getpid()}")
         run(*NO_USER_NAMESPACES, *up, prefix=user.prefix)
         assert "under the tracer" in cluster.refusal("pause", "node-1")
 
