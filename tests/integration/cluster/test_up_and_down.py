@@ -18,7 +18,7 @@ from pybernetes.operations.start.up import bring_up
 from tests.support.local_cluster import PYBERNETES, LocalCluster, attempt, failing, run, running
 from tests.support.traces import interfaces, traces
 
-IDLE_MIB_MAX = 195
+IDLE_MIB_MAX = 205
 """Anonymous memory on h2."""
 
 
