@@ -24,6 +24,7 @@ PROGRAMS = (
     "rmdir",
     "sha256sum",
     "sleep",
+    "tee",
     "test",
     "touch",
     "true",

@@ -32,7 +32,7 @@ def run_sql(pyb: Pyb, statement: str) -> object:
 
 
 @pytest.mark.needs("root")
-@pytest.mark.usefixtures("helm")
+@pytest.mark.usefixtures("helm", "small_cluster")
 def test_database_keeps_its_data_across_upgrade_rollback_and_reinstall(pyb: Pyb) -> None:
     assert "STATUS: deployed" in helm(pyb, "install", "db", str(CHART))
     assert pyb.list(Job) == []  # the hook's Job has completed and was deleted

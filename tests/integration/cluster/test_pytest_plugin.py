@@ -36,7 +36,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: web
-          image: python
+          image: python:3.14-slim
           command: [python3, -u, -m, http.server, --bind, $(POD_IP), "8080"]
           env: [{name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
           readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
@@ -297,7 +297,7 @@ def test_a_dedicated_cluster(pyb: Pyb): ...
 """
 
 
-def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, monkeypatch) -> None:
+def test_a_cluster_in_docker_can_be_used_without_linux(pytester, small_cluster, monkeypatch):
     """The shared cluster replaces the one in Docker; a fake `docker exec` runs commands on the
     host.
     """
@@ -305,9 +305,9 @@ def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, mo
     docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} -E "$@"\n')
     docker.chmod(0o755)
     monkeypatch.setenv("PATH", str(pytester.path), prepend=os.pathsep)
-    monkeypatch.setenv("PYBERNETES_DATA_DIR", str(pyb_cluster.spec.data_dir))
+    monkeypatch.setenv("PYBERNETES_DATA_DIR", str(small_cluster.data_dir))
     Container(pytester.path / "data", "name").save()
-    shutil.copy(pyb_cluster.kubeconfig, pytester.path / "data")
+    shutil.copy(small_cluster.kubeconfig, pytester.path / "data")
     (pytester.path / "test_it.py").write_text(WEB + ON_MACOS)
     command = (sys.executable, "-m", "tests.support.without_linux", "pytest")
     run = pytester.run(*command, "--pyb-kubeconfig=data/kubeconfig")

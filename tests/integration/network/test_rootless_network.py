@@ -363,7 +363,7 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         if user_namespace_of(each) == cluster_namespace
     ]
     expected = ["holder", "node agent", *["shim", "server"] * len(rootless.pods())]
-    assert len(inside) == len(expected)
+    assert len(inside) >= len(expected)  # a shim may also have a short-lived fork
     rootless.run("down")
     assert [pid for pid in inside if not wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []

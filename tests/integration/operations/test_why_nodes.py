@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
+from tests.support.python_image import IMAGE, provide_python_image
 from tests.support.waiting import until
 
 from .test_why_advice import LABELS, command_of, findings, workload
@@ -25,6 +26,7 @@ def cluster(tmp_path_factory):
         # With an API address, the nodes share the machine's ports, as they do on Docker.
         instance.up("--api-address=127.0.0.2")
         with running(instance) as cluster:
+            provide_python_image(cluster)
             yield cluster
 
 
@@ -39,6 +41,7 @@ def reasons(cluster, namespace):
 
 def exporter(address):
     container = {
+        "image": IMAGE,
         "command": ["busybox", "httpd", "-f", "-p", f"{address}:9100"],
         "env": [{"name": "HOST_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}}],
         "ports": [{"containerPort": 9100}],
