@@ -9,7 +9,7 @@ import pytest
 
 from pybernetes.linux import mounting
 from pybernetes.testing import csi_driver
-from tests.support.image_layers import archive, host_libraries, layer
+from tests.support.image_layers import archive, host_libraries, host_programs, layer
 from tests.support.local_cluster import LocalCluster, running
 from tests.support.python_image import ENV, IMAGE, python_layer
 from tests.support.waiting import until
@@ -44,10 +44,11 @@ asyncio.run(main())
 PYTHON = {sys.prefix, sys.base_prefix, str(Path(csi_driver.__file__).parents[2])}
 
 
-def image_for_grpcio() -> bytes:
-    """Return the Python image, with the shared libraries that the mounted grpcio links."""
+def driver_image() -> bytes:
+    """Return the Python image, with what the driver runs and what the mounted grpcio links."""
     libraries = host_libraries(list(Path(grpc.__file__).parent.rglob("*.so")))
-    return archive(IMAGE, python_layer(), layer(*libraries), Env=list(ENV))
+    layers = (python_layer(), layer(*libraries), layer(*host_programs("mount", "umount", "cat")))
+    return archive(IMAGE, *layers, Env=list(ENV))
 
 
 @pytest.fixture(scope="module")
@@ -59,7 +60,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
         for flags in (mounting.MS.PRIVATE, mounting.MS.SHARED):
             mounting.mount("none", top, flags=flags)
         with running(LocalCluster(top / "c")) as cluster:
-            cluster.load(image_for_grpcio())
+            cluster.load(driver_image())
             yield cluster
     finally:
         mounting.unmount_below(top)
