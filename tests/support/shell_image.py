@@ -22,6 +22,7 @@ PROGRAMS = (
     "mkdir",
     "rm",
     "rmdir",
+    "seq",
     "sha256sum",
     "sleep",
     "tee",
@@ -29,6 +30,7 @@ PROGRAMS = (
     "touch",
     "true",
     "wc",
+    "yes",
 )
 BUSYBOX = "busybox:1.37"
 """The name by which the manual's examples get this image."""

@@ -39,7 +39,8 @@ def test_consecutive_clusters_leak_no_descriptors_threads_or_tasks(tmp_path: Pat
                 ]
             assert (spec.logs / "apiserver.log").read_text().count("serving gRPC") == 1
             counts.append(resource_counts())
-        assert counts[2:] == counts[1:-1]  # the first cluster starts long-lived threads
+        # The first cluster starts long-lived threads. What earlier tests left may close meanwhile.
+        assert tuple(map(max, *counts[1:])) == counts[1]
 
     uvloop.run(scenario())
 

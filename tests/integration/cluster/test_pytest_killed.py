@@ -18,14 +18,13 @@ SUITE = """
 import os, signal, pytest
 
 def die_with_a_pod(pyb):
-    container = {"name": "a", "image": "none", "command": ["sleep", "600"]}
+    container = {"name": "a", "image": "shell:1", "command": ["sleep", "600"]}
     spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
     pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec})
     pyb.wait("pod", "a", "Ready", timeout_s=90)
     print(pyb.cluster.spec.data_dir, flush=True)
     os.kill(os.getpid(), signal.SIGKILL)
 
-@pytest.mark.pybernetes(full=False)
 def test_shared(pyb):
     die_with_a_pod(pyb)
 

@@ -69,8 +69,8 @@ class Cluster:
 
     def load_image(self) -> None:
         archive = self.data_dir.parent / "image.tar"
-        archive.write_bytes(busybox_archive())
-        archive.chmod(0o644)
+        self.machine.path(archive).write_bytes(busybox_archive())
+        self.machine.path(archive).chmod(0o644)
         self.run("pybernetes", "load", archive)
 
     def start_pods(self, *pods: dict) -> None:
