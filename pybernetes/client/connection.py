@@ -35,18 +35,16 @@ async def open_connection(
     context: str = "",
     field_manager: str = FIELD_MANAGER,
     timeout_s: float = TIMEOUT_S,
-    strict: bool = True,
 ) -> AsyncIterator[Connection]:
     """Yield the clients for the cluster in a kubeconfig, and close them on exit.
 
     The kubeconfig and context default to those that kubectl would use. `timeout_s` is the deadline
     of each call, except watches.
 
-    Raises KubeconfigError, also for unsupported settings such as exec plugins. If `strict` is
-    False, such settings are ignored for a user with a client certificate and for an http server.
+    Raises KubeconfigError, also for unsupported settings such as exec plugins.
     """
     with temporary_directory(prefix="pybernetes-client-") as scratch:
-        access = kubeconfigs.load(scratch, kubeconfig, context, strict=strict)
+        access = kubeconfigs.load(scratch, kubeconfig, context)
         async with connection_to(access, field_manager, timeout_s) as connection:
             yield connection
 

@@ -5,14 +5,18 @@ A "tree" is a whole parsed kubeconfig. Its lists hold named items, such as
 user or context. The helpers take the kubeconfig's `path` for their error messages, and to resolve
 relative file names.
 
+A reader acts as the identity that kubectl would have with the same file, or it refuses the file.
+
 Source: https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/.
 """
 
 import base64
 import binascii
 import os
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
@@ -35,25 +39,33 @@ PROXY = "proxy"
 NODE_SETTINGS = "pybernetes.io/node"
 """An extension of a cluster entry that holds the flags of the cluster's node agents."""
 
-_UNSUPPORTED_KEYS = {
-    "cluster": ("proxy-url", "insecure-skip-tls-verify"),
-    "user": (
-        "exec",
-        "auth-provider",
-        "username",
-        "password",
-        "as",
-        "as-uid",
-        "as-groups",
-        "as-user-extra",
-    ),
-}
 _CERTIFICATE_KEYS = (
     "client-certificate",
     "client-certificate-data",
     "client-key",
     "client-key-data",
 )
+_TOKEN_KEYS = ("token", "tokenFile")
+_UNSUPPORTED_KEYS = (
+    "as",
+    "as-uid",
+    "as-groups",
+    "as-user-extra",
+    "exec",
+    "auth-provider",
+    "proxy-url",
+)
+"""The keys of a user or a cluster that no reader honours."""
+_WEBHOOK_KEYS = ("username", "password", "insecure-skip-tls-verify")
+"""The keys that only the API server's clients for webhooks honour."""
+_EXCLUSIVE_KEYS = (
+    ("certificate-authority", "certificate-authority-data"),
+    ("client-certificate", "client-certificate-data"),
+    ("client-key", "client-key-data"),
+    ("token", "username"),
+    _TOKEN_KEYS,
+)
+"""kubectl refuses these pairs, except the last, where its choice depends on its version."""
 _FILE_NAME_KEYS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
@@ -68,7 +80,7 @@ class Access:
     target: str
     """`host:port`."""
     tls: TlsFiles | Path | None
-    """The TLS files: only the CA for token authentication, or None for no TLS."""
+    """The TLS files: only the CA without a client certificate, or None for no TLS."""
     namespace: str
     server_name: str = ""
     """The name expected in the server certificate; defaults to the host."""
@@ -92,98 +104,125 @@ class TokenAccess:
     """The flags of the cluster's node agents."""
 
 
-def load(
-    scratch: Path, path: Path | None = None, context: str = "", *, strict: bool = False
-) -> Access:
+@dataclass(frozen=True, slots=True)
+class _Context:
+    """The entries that a context selects."""
+
+    path: Path
+    cluster_name: str
+    cluster: Mapping[str, Any]
+    user_name: str
+    user: Mapping[str, Any]
+    namespace: str
+
+    def has(self, key: str) -> bool:
+        """Return whether the cluster or the user sets a key."""
+        return bool(self.cluster.get(key) or self.user.get(key))
+
+    def error(self, key: str, problem: str) -> KubeconfigError:
+        """Return an error about a key of the cluster, or else of the user."""
+        if key == "server" or self.cluster.get(key):
+            field = f"clusters[{self.cluster_name}].cluster.{key}"
+        else:
+            field = f"users[{self.user_name}].user.{key}"
+        return KubeconfigError(f"{self.path}: {field}: {problem}")
+
+
+def load(scratch: Path, path: Path | None = None, context: str = "") -> Access:
     """Return the connection settings of a kubeconfig context, by default the current one.
 
     Without `path`, it merges the files in $KUBECONFIG, or reads ~/.kube/config. Embedded
     certificates are written under `scratch`, readable only by this user; the caller removes it.
-    A client certificate takes precedence over a token, as it does in the API server.
+    Like kubectl, a client sends both a client certificate and a token, if the user has both.
 
-    Exec plugins, impersonation, proxies and a path in the server's URL are not supported, and are
-    normally errors. For compatibility, they are ignored if the user has a client certificate or the
-    server uses plain http. `strict` rejects them in those cases too, and also rejects credentials
-    for an http server.
-
-    Raises KubeconfigError.
+    Raises KubeconfigError, also for impersonation, an exec plugin or a proxy.
     """
+    selected = _select(path, context)
+    _reject_unsupported(selected, also=_WEBHOOK_KEYS)
+    server = _parse_server_url(selected)
+    if server.path.strip("/"):  # the path may select one of several clusters behind a gateway
+        raise selected.error("server", "a path is not supported")
+    if server.username is not None:
+        raise selected.error("server", "a login in the URL is not supported")
+    has_certificate = any(map(selected.has, _CERTIFICATE_KEYS))
+    has_token = any(map(selected.has, _TOKEN_KEYS))
+    if server.scheme == "http" and (has_certificate or has_token):
+        raise KubeconfigError(f"{selected.path}: credentials require an https server")
+    if server.scheme == "https" and not (has_certificate or has_token):
+        raise KubeconfigError(
+            f"{selected.path}: users[{selected.user_name}].user:"
+            " Required value: client-certificate, token or tokenFile"
+        )
+    access = _anonymous_access(selected, scratch)
+    if has_certificate:
+        access = replace(access, tls=_ensure_tls_files(selected, scratch))
+    if has_token:
+        access = replace(access, token=_user_token(selected))
+    return access
+
+
+def load_server(scratch: Path, path: Path | None = None, context: str = "") -> Access:
+    """Like `load`, without the user's credentials. The result only tells which cluster is meant."""
+    return _anonymous_access(_select(path, context), scratch)
+
+
+def _select(path: Path | None, context: str) -> _Context:
     paths = [path] if path else _existing_files(default_paths())
-    path = paths[0]  # errors name the first file
-    tree = _read_merged(paths) if len(paths) > 1 else _read_tree(path)
-    context_entry, cluster, user = _resolve_context(path, tree, context)
-    server = _parse_server_url(path, context_entry, cluster)
+    tree = _read_merged(paths) if len(paths) > 1 else _read_tree(paths[0])
+    return _resolve_context(paths[0], tree, context)  # errors name the first file
+
+
+def _anonymous_access(selected: _Context, scratch: Path) -> Access:
+    server = _parse_server_url(selected)
     is_secure = server.scheme == "https"
-    has_certificate = any(user.get(key) for key in _CERTIFICATE_KEYS)
-    uses_token = is_secure and not has_certificate
-    if strict or uses_token:
-        _reject_unsupported(path, context_entry, {"cluster": cluster, "user": user})
-        if server.path.strip("/"):  # the path may select one of several clusters behind a gateway
-            field = f"clusters[{context_entry.get('cluster')}].cluster.server"
-            raise KubeconfigError(f"{path}: {field}: a path is not supported")
-    has_credentials = has_certificate or user.get("token") or user.get("tokenFile")
-    if strict and has_credentials and not is_secure:
-        raise KubeconfigError(f"{path}: credentials require an https server")
-    tls: TlsFiles | Path | None = None
-    token = None
-    if is_secure and has_certificate:
-        tls = _ensure_tls_files(path, scratch, cluster, user)
-    elif uses_token:
-        tls = _ensure_file(path, scratch, cluster, "certificate-authority")
-        token = _user_token(path, f"users[{context_entry.get('user')}].user", user)
+    ca = None
+    if is_secure:
+        ca = _ensure_file(selected.path, scratch, selected.cluster, "certificate-authority")
     default_port = 443 if is_secure else 80
     port = server.port or default_port
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
     return Access(
         target=f"{host}:{port}",
-        tls=tls,
-        namespace=str(context_entry.get("namespace") or "default"),
-        server_name=str(cluster.get("tls-server-name") or ""),
-        token=token,
+        tls=ca,
+        namespace=selected.namespace,
+        server_name=str(selected.cluster.get("tls-server-name") or ""),
     )
 
 
-def _reject_unsupported(
-    path: Path, context_entry: Mapping[str, Any], entries: Mapping[str, Mapping[str, Any]]
-) -> None:
-    """Raise KubeconfigError for an unsupported key. `entries` has the "cluster" and the "user"."""
-    for kind, entry in entries.items():
-        for key in _UNSUPPORTED_KEYS[kind]:
-            if entry.get(key):
-                raise KubeconfigError(
-                    f"{path}: {kind}s[{context_entry.get(kind)}].{kind}.{key}: not supported; "
-                    "use a kubeconfig with a CA and a client certificate, token or tokenFile"
-                )
+def _reject_unsupported(selected: _Context, also: Collection[str]) -> None:
+    """Raise KubeconfigError for a key that would be ignored. `also` has the caller's own."""
+    for key in (*_UNSUPPORTED_KEYS, *also):
+        if selected.has(key):
+            raise selected.error(key, "not supported; use a kubeconfig without it")
+    for key, other_key in _EXCLUSIVE_KEYS:
+        if selected.has(key) and selected.has(other_key):
+            raise selected.error(key, f"may not be combined with {other_key}")
 
 
-def _user_token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
-    """Return a user's token. As in client-go, tokenFile takes precedence."""
-    key = "tokenFile" if user.get("tokenFile") else "token"
-    if not (value := user.get(key)):
-        raise KubeconfigError(
-            f"{path}: {field}: Required value: client-certificate, token or tokenFile"
-        )
+def _user_token(selected: _Context) -> Token:
+    key = "tokenFile" if selected.has("tokenFile") else "token"
+    value = str(selected.user.get(key))
     try:
-        if key == "tokenFile":
-            return Token(path.parent / str(value))
-        return Token(str(value))
+        return Token(selected.path.parent / value if key == "tokenFile" else value)
     except (OSError, ValueError) as error:
-        raise KubeconfigError(f"{path}: {field}.{key}: {error}") from None
+        raise selected.error(key, str(error)) from None
 
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
-    """Like `load`, for a kubeconfig whose user has a bearer token."""
-    context_entry, cluster, user = _resolve_context(path, _read_tree(path), context)
-    server = _parse_server_url(path, context_entry, cluster)
-    token = user.get("token")
+    """Like `load`, for a kubeconfig whose user has only a `token`."""
+    selected = _select(path, context)
+    server = _parse_server_url(selected)
     if server.scheme != "https":
         raise KubeconfigError(f"{path}: a token requires an https server")
-    if not token:
-        raise KubeconfigError(
-            f"{path}: users[{context_entry.get('user')}].user.token: Required value"
-        )
-    ca = _ensure_file(path, scratch, cluster, "certificate-authority")
-    return TokenAccess(server.geturl().rstrip("/"), ca, str(token), _node_settings(cluster))
+    if not selected.has("token"):
+        raise selected.error("token", "Required value")
+    _reject_unsupported(selected, also=(*_WEBHOOK_KEYS, *_CERTIFICATE_KEYS, "tls-server-name"))
+    return TokenAccess(
+        server=server.geturl().rstrip("/"),
+        ca=_ensure_file(path, scratch, selected.cluster, "certificate-authority"),
+        token=str(selected.user["token"]),
+        node_settings=_node_settings(selected.cluster),
+    )
 
 
 def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: bytes = b"") -> None:
@@ -211,13 +250,14 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
     replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
 
-def cluster_and_user(path: Path) -> tuple[Mapping[str, Any], ...]:
-    """Return the cluster entry and the user entry of the current context.
+def webhook_entries(path: Path) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    """Return the cluster entry and the user entry of a webhook's kubeconfig.
 
-    The user entry is empty if the context names no user. Raises KubeconfigError.
+    The user entry is empty if the current context names no user. Raises KubeconfigError.
     """
-    _, cluster, user = _resolve_context(path, _read_tree(path), context="", needs_user=False)
-    return cluster, user
+    selected = _resolve_context(path, _read_tree(path), context="", needs_user=False)
+    _reject_unsupported(selected, also=("tls-server-name",))
+    return selected.cluster, selected.user
 
 
 def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
@@ -238,8 +278,7 @@ def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
 
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
-    _, cluster, _ = _resolve_context(path, _read_tree(path), context="")
-    return _node_settings(cluster)
+    return _node_settings(_select(path, context="").cluster)
 
 
 def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
@@ -256,7 +295,18 @@ def _read_tree(path: Path) -> Mapping[str, Any]:
         raise KubeconfigError(f"{path}: {error}") from None
     if not isinstance(tree, Mapping):
         raise KubeconfigError(f"{path}: expected an object")
+    for section in ("clusters", "users", "contexts"):
+        _check_section(path, section, tree.get(section) or [])
     return tree
+
+
+def _check_section(path: Path, section: str, items: object) -> None:
+    """Raise KubeconfigError unless the items are objects with different names, as kubectl does."""
+    if not (isinstance(items, list) and all(isinstance(item, Mapping) for item in items)):
+        raise KubeconfigError(f"{path}: {section}: expected a list of objects")
+    for name, count in Counter(str(item.get("name")) for item in items).items():
+        if count > 1:
+            raise KubeconfigError(f'{path}: {section}: Duplicate value: "{name}"')
 
 
 def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
@@ -270,7 +320,7 @@ def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
         merged["current-context"] = merged.get("current-context") or tree.get("current-context")
         for kind in ("cluster", "user", "context"):
             for item in tree.get(f"{kind}s") or ():
-                entry = item.get(kind) if isinstance(item, Mapping) else None
+                entry = item.get(kind)
                 if isinstance(entry, dict):
                     for key in _FILE_NAME_KEYS:
                         if entry.get(key):
@@ -282,28 +332,29 @@ def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
 
 def _resolve_context(
     path: Path, tree: Mapping[str, Any], context: str, *, needs_user: bool = True
-) -> tuple[Mapping[str, Any], ...]:
-    """Return a context, its cluster and its user."""
+) -> _Context:
     context_name = context or str(tree.get("current-context") or "")
     if not context_name:
         raise KubeconfigError(f"{path}: current-context: Required value")
     context_entry = _find_entry(path, tree, "context", context_name)
-    cluster = _find_entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
+    cluster_name = str(context_entry.get("cluster") or "")
     user_name = str(context_entry.get("user") or "")
-    user = _find_entry(path, tree, "user", user_name) if user_name or needs_user else {}
-    return context_entry, cluster, user
+    return _Context(
+        path=path,
+        cluster_name=cluster_name,
+        cluster=_find_entry(path, tree, "cluster", cluster_name),
+        user_name=user_name,
+        user=_find_entry(path, tree, "user", user_name) if user_name or needs_user else {},
+        namespace=str(context_entry.get("namespace") or "default"),
+    )
 
 
-def _parse_server_url(
-    path: Path, context_entry: Mapping[str, Any], cluster: Mapping[str, Any]
-) -> SplitResult:
+def _parse_server_url(selected: _Context) -> SplitResult:
     with suppress(ValueError):  # a malformed IPv6 address or port
-        server = urlsplit(str(cluster.get("server") or ""))
+        server = urlsplit(str(selected.cluster.get("server") or ""))
         if server.scheme in ("http", "https") and server.hostname and server.port != 0:
             return server
-    raise KubeconfigError(
-        f"{path}: clusters[{context_entry.get('cluster')}].cluster.server: not a URL"
-    )
+    raise selected.error("server", "not a URL")
 
 
 def default_paths() -> list[Path]:
@@ -321,19 +372,18 @@ def _existing_files(paths: list[Path]) -> list[Path]:
 
 def _find_entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:
     for item in tree.get(f"{kind}s") or ():
-        if isinstance(item, Mapping) and item.get("name") == name:
+        if item.get("name") == name:
             entry = item.get(kind)
             return entry if isinstance(entry, Mapping) else {}
     raise KubeconfigError(f'{path}: {kind}s: Not found: "{name}"')
 
 
-def _ensure_tls_files(
-    path: Path, scratch: Path, cluster: Mapping[str, Any], user: Mapping[str, Any]
-) -> TlsFiles:
+def _ensure_tls_files(selected: _Context, scratch: Path) -> TlsFiles:
+    path = selected.path
     return TlsFiles(
-        ca=_ensure_file(path, scratch, cluster, "certificate-authority"),
-        cert=_ensure_file(path, scratch, user, "client-certificate"),
-        key=_ensure_file(path, scratch, user, "client-key"),
+        ca=_ensure_file(path, scratch, selected.cluster, "certificate-authority"),
+        cert=_ensure_file(path, scratch, selected.user, "client-certificate"),
+        key=_ensure_file(path, scratch, selected.user, "client-key"),
     )
 
 

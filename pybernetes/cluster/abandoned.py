@@ -55,7 +55,7 @@ def _delete_namespaces(kubeconfig: Path, session: str) -> None:
     from pybernetes.client.connection import open_connection
 
     async def delete() -> None:
-        async with open_connection(kubeconfig, strict=False) as connection:
+        async with open_connection(kubeconfig) as connection:
             for namespace in (await connection.client.list(Namespace)).items:
                 if namespace.metadata.annotations.get(SESSION_ANNOTATION) == session:
                     await connection.client.delete(Namespace, namespace.metadata.name)

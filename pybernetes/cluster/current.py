@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.client.kubeconfig import Access, KubeconfigError, default_paths, load
+from pybernetes.client.kubeconfig import Access, KubeconfigError, default_paths, load_server
 from pybernetes.component.tls import TlsFiles
 from pybernetes.linux.temporary import temporary_directory
 
@@ -16,16 +16,16 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
 
     None if that cluster is not local, or the kubeconfig is missing or invalid.
     """
-    # RuntimeError: the user has no home directory. TypeError: a section is not a list.
+    # RuntimeError: the user has no home directory.
     with (
-        suppress(KubeconfigError, OSError, RuntimeError, TypeError),
+        suppress(KubeconfigError, OSError, RuntimeError),
         temporary_directory() as scratch,
     ):
         # Look beside the kubeconfigs too, because `data_dirs.find` misses a cluster that has its
         # own --data-dir and is down or in Docker.
         kubeconfigs = [path] if path else default_paths()
         directories = [data_dirs.resolve(kubeconfig).parent for kubeconfig in kubeconfigs]
-        access = load(scratch, path, context)  # writes embedded certificates to `scratch`
+        access = load_server(scratch, path, context)  # writes an embedded CA to `scratch`
         return local_cluster(access, *directories)
     return None
 

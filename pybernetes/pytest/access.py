@@ -46,7 +46,7 @@ class Access:
     @classmethod
     async def open(cls, kubeconfig: Path, stack: AsyncExitStack) -> Access:
         """Return a connection that stays open until `stack` closes. Raises KubeconfigError."""
-        opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER, strict=False)
+        opening = open_connection(kubeconfig, field_manager=FIELD_MANAGER)
         return cls(await stack.enter_async_context(opening))
 
     async def create_namespace(

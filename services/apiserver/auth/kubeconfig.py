@@ -6,7 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/webhook.go.
 import base64
 from pathlib import Path
 
-from pybernetes.client.kubeconfig import cluster_and_user, content
+from pybernetes.client.kubeconfig import content, webhook_entries
 from pybernetes.component.peer_tls import PeerTls
 from pybernetes.component.remote import Remote
 from pybernetes.machinery.resource import Json
@@ -16,7 +16,7 @@ from ..core import trees
 
 def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     """Return the webhook's client and URL. Raises ValueError for an invalid file."""
-    cluster, user = map(dict, cluster_and_user(file))
+    cluster, user = map(dict, webhook_entries(file))
     url = trees.text_at(cluster, "server")
     if not url:
         raise ValueError(f"{file}: clusters: server: Required value")

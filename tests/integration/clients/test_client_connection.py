@@ -4,19 +4,21 @@ import asyncio
 import base64
 import json
 import os
+import subprocess
 from contextlib import aclosing
 from pathlib import Path
 
 import pytest
 import yaml
 
+from pybernetes.api.authentication_v1 import SelfSubjectReview
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import KubeconfigError, connect, tokens
 from pybernetes.client.connection import open_connection
 from pybernetes.client.rest import path_of
 from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port
-from tests.support.apiserver_process import BOB_TOKEN, ApiServerProcess
+from tests.support.apiserver_process import BOB, BOB_TOKEN, ApiServerProcess
 
 pytestmark = pytest.mark.quick
 
@@ -71,6 +73,7 @@ async def test_token_file_is_reloaded(admin, tmp_path, monkeypatch) -> None:
         ({}, "Required value: client-certificate, token or tokenFile"),
         ({"exec": {"command": "login"}}, "user.exec: not supported"),
         ({"token": "t", "as": "eve"}, "user.as: not supported"),
+        ({"token": "t", "tokenFile": "t"}, "user.token: may not be combined with tokenFile"),
         ({"token": "a\nb"}, "user.token: a token must be one line"),
         ({"tokenFile": "absent"}, "user.tokenFile: .*No such file"),
     ],
@@ -120,16 +123,59 @@ async def test_files_in_kubeconfig_env_var_are_merged(admin, tmp_path, monkeypat
             await client.list(ConfigMap)
 
 
-async def test_only_connect_ignores_impersonation_with_a_client_certificate(
-    admin, tmp_path
-) -> None:
-    user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
-    path = modified_kubeconfig(admin, tmp_path, user)
-    async with connect(path) as client:
-        await client.list(ConfigMap)
-    with pytest.raises(KubeconfigError, match=r"user\.as: not supported"):
-        async with open_connection(path):
+@pytest.mark.parametrize(
+    ("user", "cluster"),
+    [
+        ({"as": "eve"}, {}),
+        ({"as-uid": "1"}, {}),
+        ({"as-groups": ["dev"]}, {}),
+        ({"as-user-extra": {"scope": ["view"]}}, {}),
+        ({"exec": {"command": "login"}}, {}),
+        ({"auth-provider": {"name": "oidc"}}, {}),
+        ({"username": "eve"}, {}),
+        ({}, {"proxy-url": "http://127.0.0.1:1"}),
+    ],
+)
+async def test_a_client_certificate_hides_no_unsupported_key(admin, tmp_path, user, cluster):
+    certificate = yaml.safe_load(admin.read_text())["users"][0]["user"]
+    path = modified_kubeconfig(admin, tmp_path, certificate | user, **cluster)
+    (key,) = user | cluster
+    with pytest.raises(KubeconfigError, match=rf"\.{key}: not supported"):
+        async with connect(path):
             pass
+
+
+async def test_two_users_of_one_name_are_rejected(admin, tmp_path) -> None:
+    tree = yaml.safe_load(admin.read_text())
+    tree["users"].append({"name": tree["users"][0]["name"], "user": {"token": BOB_TOKEN}})
+    (path := tmp_path / "kubeconfig").write_text(yaml.safe_dump(tree))
+    with pytest.raises(KubeconfigError, match="users: Duplicate value"):
+        async with connect(path):
+            pass
+
+
+@pytest.mark.needs("kubectl")
+async def test_an_accepted_kubeconfig_gives_kubectls_identity(api, admin, tmp_path) -> None:
+    admin_user = yaml.safe_load(admin.read_text())["users"][0]["user"]
+    bob = api.certificates[BOB]
+    bob_user = {"client-certificate": str(bob.cert), "client-key": str(bob.key)}
+    (tmp_path / "token").write_text(f"{BOB_TOKEN}\n")
+    users = (
+        admin_user | {"token": BOB_TOKEN},
+        admin_user | {"tokenFile": "token"},
+        bob_user | {"token": "wrong", "as": "", "as-user-extra": {}, "exec": None},
+        {"tokenFile": "token"},
+    )
+    reviews = SelfSubjectReview.resource
+    review = {"apiVersion": reviews.api_version, "kind": reviews.kind}
+    for user in users:
+        path = modified_kubeconfig(admin, tmp_path, user, **{"tls-server-name": "localhost"})
+        command = ["kubectl", f"--kubeconfig={path}", "auth", "whoami", "--output=json"]
+        expected = json.loads(await asyncio.to_thread(subprocess.check_output, command))
+        async with open_connection(path) as connection:
+            over_grpc = await connection.client.create_raw(reviews, review)
+            over_rest = await connection.rest.request("POST", path_of(reviews), body=review)
+        assert over_grpc["status"] == over_rest.json()["status"] == expected["status"]
 
 
 async def test_rest_client_supports_writes_streaming_and_warnings(admin) -> None:
