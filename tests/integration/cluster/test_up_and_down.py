@@ -164,7 +164,7 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
             variables = dict(
                 line.removeprefix("export ").split("=", 1) for line in output.splitlines()
             )
-            assert variables["USE_EXISTING_CLUSTER"] == "true"
+            assert "USE_EXISTING_CLUSTER" not in variables
             grpc = json.loads(run(PYBERNETES, "status", f"--name={name}", "--json", env=home))[
                 "grpc"
             ]
