@@ -38,7 +38,7 @@ RUN_FLAGS = (
 def add_command(commands: Commands) -> None:
     help = (
         "Break processes, nodes and pods at random; report the impact. Exits with 3 if the"
-        " application exceeds a limit or fails its check."
+        " application exceeds a limit, fails its check or does not recover."
     )
     parser = commands.add_for_cluster("chaos", _run, help)
     parser.examples = EXAMPLES
@@ -82,7 +82,7 @@ def _add_fault_flags(add: Add) -> None:
 
 
 def _add_application_flags(add: Add) -> None:
-    add("--url", default="", help="application URL to poll; failed GETs are counted")
+    add("--url", default="", help="application URL to poll; it must respond again in the end")
     add("--max-failed", type=int, metavar="N", help="limit on the failed requests to --url")
     add("--max-outage", type=float, metavar="SECONDS", help="limit on the longest outage of --url")
     add(

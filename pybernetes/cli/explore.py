@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, TextIO
 from pybernetes.cluster.settings import RELEASE
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import releases
-from pybernetes.testbed.core.report import Outcome
 
 from .arguments import Commands, given_values, seconds
 from .setting_flags import add_setting
@@ -46,8 +45,8 @@ def add_command(commands: Commands) -> None:
     parser = commands.add("explore", _explore, help)
     parser.usage = "%(prog)s [OPTIONS] SCENARIO_DIR -- COMMAND..."
     parser.epilog = (
-        "Exits with 0 without findings, 1 with findings, 2 if it cannot explore, and 3 if the test"
-        " bed failed for some plans."
+        "Exits with 0 without findings, 1 with findings, 2 if it cannot explore, and 3 if the"
+        " report is incomplete: some plans were not tried, or got no verdict."
     )
     add = parser.add_argument
     help = (
@@ -57,7 +56,7 @@ def add_command(commands: Commands) -> None:
     add("scenario", metavar="SCENARIO_DIR", help=help)
     add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
-    help = "exit with 3 if the time limit leaves plans untried"
+    help = "the default: exit with 3 if the report is incomplete"
     add("--fail-incomplete", action="store_true", help=help)
     help = f"Kubernetes version to emulate, {releases.SUPPORTED} or latest"
     help += f" (default {releases.DEFAULT.name})"
@@ -146,7 +145,7 @@ def _explore(arguments: argparse.Namespace) -> int:
         print(report.text)
         if junit_file:
             junit_file.write_bytes(junit.of_report(scenario_name, report))
-        return exit_code(report, must_complete=arguments.fail_incomplete)
+        return exit_code(report)
     except (ValueError, ExploreError, ClusterError) as error:
         message = str(error)
     except Exception as error:  # Python would exit with 1, which means findings
@@ -161,14 +160,11 @@ def _explore(arguments: argparse.Namespace) -> int:
     return EXIT_CANNOT_EXPLORE
 
 
-def exit_code(report: "Report", *, must_complete: bool) -> int:
-    """Return the exit code for a report. With `must_complete`, an untried plan is a failure."""
+def exit_code(report: "Report") -> int:
+    """Return the exit code for a report."""
     if report.findings:
         return EXIT_FINDINGS
-    has_errors = any(result.outcome is Outcome.ERROR for result in report.results)
-    if has_errors or (must_complete and not report.is_complete):
-        return EXIT_INCOMPLETE
-    return EXIT_NO_FINDINGS
+    return EXIT_NO_FINDINGS if report.is_complete else EXIT_INCOMPLETE
 
 
 def _run_exploration(arguments: argparse.Namespace) -> "Report":

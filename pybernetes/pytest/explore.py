@@ -63,8 +63,8 @@ async def explore(
     """Run a scenario and an operator once for each single fault, in copies of this cluster.
 
     `scenario` gets a `Pyb` for this namespace in a copy, and each `yield` in it ends a step. Raises
-    AssertionError with the report if there are findings, or if the time limit leaves plans untried;
-    with `check=False` the report is only returned. docs/explore.md describes the options.
+    AssertionError with the report if there are findings, or if the report is incomplete; with
+    `check=False` the report is only returned. docs/explore.md describes the options.
     """
     options = Options(
         namespace=self.name,

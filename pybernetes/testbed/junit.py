@@ -25,7 +25,7 @@ def of_report(name: str, report: Report) -> bytes:
             _add_element(case, "failure", finding.text, message=finding.title)
         elif result.outcome is not Outcome.PASSED:
             # "skipped" covers runs that prove nothing, as when the fault never happened.
-            tag = "error" if result.outcome is Outcome.ERROR else "skipped"
+            tag = "error" if result.is_unfinished else "skipped"
             _add_element(case, tag, result.detail, message=result.outcome.value)
     _add_element(suite, "system-out", "\n".join((*report.remarks, *report.notes, report.summary)))
     return _serialize(suite)

@@ -169,9 +169,9 @@ async def _inject(
         if check:
             tasks.create_task(check.repeat(observed.checks, has_recovered, injector.log_progress))
         await injector.run(planned)
-        if options.limits or check:
+        if options.url or check:
             await asyncio.sleep(SETTLE_S)  # the damage of the last fault may show only now
-        if options.limits:
+        if options.url:
             await _watch_last_fault(options.limits, observed.http)
         has_recovered.set()
         for task in load_tasks:
@@ -217,7 +217,7 @@ def _report(
         return APPLICATION_FAILED
     if has_unrecovered_target:
         return CLUSTER_FAILED
-    if options.limits or options.check:
+    if options.url or options.check:
         _require_tested(options, injector)
         print("\nThe application held.")
         if untested := [*omitted, *(fault.description for fault in injector.skipped)]:

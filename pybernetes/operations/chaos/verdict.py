@@ -20,9 +20,6 @@ class Limits:
     failed_max: int | None = None
     outage_max_s: float | None = None
 
-    def __bool__(self) -> bool:
-        return self.failed_max is not None or self.outage_max_s is not None
-
 
 @dataclass(frozen=True, slots=True)
 class Breach:
@@ -69,7 +66,7 @@ def breaches(
 ) -> list[Breach]:
     """Return how the application did not hold in a finished run, earliest first."""
     found = list(exceeded_limits(limits, requests))
-    if limits and not found and requests and requests[-1].error:
+    if not found and requests and requests[-1].error:
         found.append(Breach("The URL has not recovered.", outages(requests)[-1][0]))
     if failed_checks := [check for check in checks if check.error]:
         summary = f"The check failed in {len(failed_checks)} of {len(checks)} runs."

@@ -48,6 +48,11 @@ class Result:
     That happens when time runs out, or the test bed fails, before the plan has been repeated.
     """
 
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the time limit or the test bed kept the plan from getting its verdict."""
+        return self.is_suspect or self.outcome in (Outcome.NOT_RUN, Outcome.ERROR)
+
 
 @dataclass(frozen=True, slots=True)
 class Finding:
@@ -103,9 +108,11 @@ class Report:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every plan was run to its end within the time limit."""
-        unfinished = (Outcome.NOT_RUN, Outcome.ERROR)
-        return not any(result.is_suspect or result.outcome in unfinished for result in self.results)
+        """Whether every plan was run to its end, and the fault of at least one has fired."""
+        outcomes = {result.outcome for result in self.results}
+        if outcomes == {Outcome.NOT_FIRED}:
+            return False
+        return not any(result.is_unfinished for result in self.results)
 
     @property
     def summary(self) -> str:

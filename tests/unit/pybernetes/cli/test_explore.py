@@ -11,6 +11,8 @@ from pybernetes.cli.explore import Display, exit_code, replay_command
 from pybernetes.cli.main import main
 from pybernetes.testbed.core.report import Finding, Outcome, Progress, Report, Result
 
+PASSED = Result("a", Outcome.PASSED)
+
 
 @pytest.mark.parametrize(
     ("words", "message"),
@@ -74,10 +76,18 @@ def test_a_replay_keeps_all_but_the_choice_of_plans_and_the_junit_file() -> None
 
 
 @pytest.mark.parametrize(
-    ("outcome", "codes"),
-    [(Outcome.NOT_FIRED, [0, 0]), (Outcome.NOT_RUN, [0, 3]), (Outcome.ERROR, [3, 3])],
+    ("results", "code"),
+    [
+        ((PASSED,), 0),
+        ((PASSED, Result("b", Outcome.NOT_FIRED)), 0),
+        ((PASSED, Result("b", Outcome.UNCONFIRMED)), 0),
+        ((PASSED, Result("b", Outcome.UNCONFIRMED, is_suspect=True)), 3),
+        ((PASSED, Result("b", Outcome.NOT_RUN)), 3),
+        ((PASSED, Result("b", Outcome.ERROR)), 3),
+        ((Result("b", Outcome.NOT_FIRED),), 3),
+    ],
 )
-def test_only_findings_exit_with_1(outcome: Outcome, codes: list[int]) -> None:
-    report = Report((), (Result("a", Outcome.PASSED), Result("b", outcome)), 0)
-    assert [exit_code(report, must_complete=each) for each in (False, True)] == codes
-    assert exit_code(replace(report, findings=(Finding("", ()),)), must_complete=True) == 1
+def test_only_a_complete_report_without_findings_exits_with_0(results, code) -> None:
+    report = Report((), results, 0)
+    assert exit_code(report) == code
+    assert exit_code(replace(report, findings=(Finding("", ()),))) == 1

@@ -12,9 +12,10 @@ def test_each_plan_is_a_test_case_and_a_race_fails_the_undisturbed_runs() -> Non
         Result("fail", Outcome.FAILED),
         Result("downtime", Outcome.PASSED),
         Result("late watch", Outcome.NOT_RUN),
+        Result("conflict", Outcome.NOT_FIRED),
     )
     [suite] = fromstring(junit.of_report("shop", Report((race, bug), results, 9)))
-    counts = {"tests": "5", "failures": "3", "errors": "0", "skipped": "1"}
+    counts = {"tests": "6", "failures": "3", "errors": "1", "skipped": "1"}
     assert suite.attrib == {"name": "shop", "time": "9.000", **counts}
     assert {
         case.get("name"): [(each.tag, each.get("message"), each.text) for each in case]
@@ -24,7 +25,8 @@ def test_each_plan_is_a_test_case_and_a_race_fails_the_undisturbed_runs() -> Non
         "kill": [("failure", bug.title, bug.text)],
         "fail": [("failure", bug.title, bug.text)],
         "downtime": [],
-        "late watch": [("skipped", "not run", None)],
+        "late watch": [("error", "not run", None)],
+        "conflict": [("skipped", "not fired", None)],
     }
 
 

@@ -21,7 +21,8 @@ def requests(results: str) -> list[Request]:
 @pytest.mark.parametrize(
     ("limits", "results", "first_seconds"),
     [
-        (Limits(), ".xxxx", []),
+        (Limits(), ".xxxx.", []),
+        (Limits(), ".x.xx", [103]),
         (Limits(failed_max=0), "....", []),
         (Limits(failed_max=0), ".x..", [101]),
         (Limits(failed_max=2), ".x.x.", []),
