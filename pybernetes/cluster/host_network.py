@@ -78,8 +78,12 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         except OSError as error:
             outcome = f"are refused ({error.strerror})"
     cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
-    # Priority 0, because the proxy's own rule of this kind goes no lower than 1.
-    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 0"
+    # Priority 0, because the proxy's own rules of this kind go no lower than 1.
+    commands = [
+        f"sudo ip rule add to {spec.pod_cidr} lookup {table} priority 0"
+        for table in ("local", "main")
+    ]
+    fix = " && ".join(commands)
     return [Restriction(cause, fix)]
 
 

@@ -57,7 +57,7 @@ def _remove_for_services(config: Config) -> None:
 def _remove_for_pods(config: Config) -> None:
     """Remove what is named after the pod network or its bridge."""
     if has_host_bridge(config):
-        routing_rules.set_pod_rule(cluster_networks(config).pods, is_wanted=False)
+        routing_rules.set_pod_rules(cluster_networks(config).pods, are_wanted=False)
     if anyip.is_needed(config.service_cidr):
         machines.KernelRoutes(config).remove()
     Firewall(config).remove()

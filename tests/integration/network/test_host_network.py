@@ -1,6 +1,5 @@
 """A root cluster coexisting with firewalls, VPNs, kind and a local resolver, on lab machines."""
 
-import json
 import socket
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -245,9 +244,8 @@ def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
         host.run("ip", "-batch", "-", stdin=vpn)
         until(lambda: host.call(host_network.route_restrictions, host.spec), [])
         pods.wait()
-        for rule in json.loads(host.run("ip", "-json", "rule")):  # as systemd-networkd does
-            if rule["priority"] in (49, 100):
-                host.run("ip", "rule", "delete", "priority", str(rule["priority"]))
+        for priority in ("49", "100"):  # as systemd-networkd does
+            host.run("ip", "rule", "flush", "priority", priority)
         pods.wait()
 
         resolv_conf = host.kubectl("exec", "client", "--", "cat", "/etc/resolv.conf")
