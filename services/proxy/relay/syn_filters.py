@@ -1,6 +1,7 @@
 """The two socket filters with which the proxy holds SYNs; `handshakes` explains their use.
 
-Both are classic BPF, which needs no privilege. Source: Documentation/networking/filter.rst.
+Both are classic BPF. Recent kernels require CAP_NET_ADMIN for a filter on a TCP socket, and the
+proxy has that capability wherever it holds SYNs. Source: Documentation/networking/filter.rst.
 """
 
 import socket
@@ -15,7 +16,10 @@ from ..core.firewall import RELEASED, URGENT_POINTER_OFFSET
 from . import packets
 
 PORTS_MAX: Final = 128
-"""With more ports, the SYNs to all ports are copied: older kernels allow a filter only 20 KiB."""
+"""With more ports, the SYNs to all ports are copied.
+
+Older kernels allow a socket only 20 KiB (`optmem_max`), for a filter and its replacement together.
+"""
 ALL_PORTS: Final = range(1, 1 << 16)
 
 _SO_ATTACH_FILTER: Final = 26
