@@ -22,6 +22,7 @@ Each entry imports only from those below it. To follow `pybernetes up`, start at
     activity     reports what a long command is doing
     admin        connects to the API server as the administrator
     table        aligns text in columns
+    upstream_flags  lists the flags of Kubernetes that cannot change a result
 
 No `__init__.py` here imports anything, so a command does not pay for features that it does not use.
 """

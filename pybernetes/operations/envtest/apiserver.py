@@ -1,7 +1,7 @@
 """Runs our API server as the `kube-apiserver` of controller-runtime's envtest.
 
 Its arguments are `VERSION FLAGS...`. kube-apiserver's flags and defaults are converted to our
-`Config`; a flag that we cannot honour is ignored with a warning.
+`Config`. The program fails for a version or a flag that we cannot honour.
 """
 
 import gc
@@ -15,6 +15,7 @@ from pybernetes.component import config as configuration
 from pybernetes.machinery import releases
 from pybernetes.services.apiserver.config import Config
 
+from .. import upstream_flags
 from . import flags, program
 
 PROGRAM = "kube-apiserver"
@@ -28,11 +29,8 @@ DEFAULTS = {
 """Where kube-apiserver's defaults differ from ours."""
 
 
-def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Config:
-    """Convert kube-apiserver's arguments to our settings. Raises ValueError.
-
-    A message for each ignored flag is appended to `warnings`.
-    """
+def configure(version: str, arguments: Sequence[str]) -> Config:
+    """Convert kube-apiserver's arguments to our settings. Raises ValueError."""
     values_by_flag = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
     if "authentication-config" not in values_by_flag:  # its `anonymous` field excludes the flag
         values_by_flag.setdefault("anonymous-auth", ["true"])
@@ -54,15 +52,19 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
         flags.take(values_by_flag, "emulated-version", version).removeprefix("kube=")
     )
     values_by_flag["emulated-version"] = [f"1.{minor}"]
+    gates = flags.take_list(values_by_flag, "feature-gates")
+    problems: list[str] = []
     values_by_flag["feature-gates"] = [
         *releases.upstream_defaults(f"1.{minor}"),
-        *_settable_gates(minor, flags.take_list(values_by_flag, "feature-gates"), warnings),
+        *_settable_gates(minor, gates, problems),
     ]
-    warnings += _api_warnings(
-        releases.Release(minor), flags.take_list(values_by_flag, "runtime-config")
-    )
-    warnings += _drop_fixed_flags(values_by_flag)
-    our_arguments = [*flags.for_service(Config, values_by_flag, warnings)]
+    for entry in flags.take_list(values_by_flag, "runtime-config"):
+        if problem := upstream_flags.runtime_config_problem(minor, entry):
+            problems.append(f"--runtime-config={entry}: {problem}")
+    problems += _service_account_problems(values_by_flag)
+    values_by_flag.pop("service-account-key-file", None)
+    our_arguments = [*flags.for_service(Config, values_by_flag, upstream_flags.APISERVER, problems)]
+    flags.refuse(problems)
     config = configuration.parse(Config, PROGRAM, our_arguments, {})
     if controller_names := _requested_controllers():
         from pybernetes.services.controller.config import Config as ControllerConfig
@@ -76,50 +78,28 @@ def _requested_controllers() -> tuple[str, ...]:
     return tuple(os.environ.get(CONTROLLERS_VARIABLE, "").replace(",", " ").split())
 
 
-def _settable_gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[str]:
-    """Yield the feature gates that we can set."""
+def _settable_gates(minor: int, entries: Sequence[str], problems: list[str]) -> Iterator[str]:
+    """Yield the feature gates that we can set, and add a problem for each other."""
     for entry in entries:
         gate, _, value = entry.removeprefix("kube:").partition("=")
         if value.lower() not in ("true", "false"):
             raise ValueError(f"--feature-gates: Invalid value: {entry!r}: must be NAME=true|false")
         if problem := releases.gate_problem(minor, gate, value.lower() == "true"):
-            warnings.append(f"--feature-gates={entry} is ignored: {problem}")
+            problems.append(f"--feature-gates={entry}: {problem}")
         else:
             yield f"{gate}={value.lower()}"
 
 
-def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each entry of --runtime-config that would change the served APIs."""
-    if not entries:
-        return
-    from pybernetes.schema import scheme
-
-    served = {"api/ga", "api/v1"}
-    for definition in scheme.load().resources():
-        resource = definition.resource
-        if release.serves(resource.group, resource.plural, resource.version):
-            served |= {resource.api_version, f"{resource.api_version}/{resource.plural}"}
-    for entry in entries:
-        api, _, value = entry.partition("=")
-        if (api in served or api == "api/all") and value == "false":
-            yield f"--runtime-config={entry} is ignored: APIs cannot be disabled"
-        elif api not in served and value != "false":
-            yield f"--runtime-config={entry} is ignored: alpha and beta APIs are not served"
-
-
-def _drop_fixed_flags(values_by_flag: flags.Flags) -> Iterator[str]:
-    """Remove the flags of which we support only one value; yield a warning for any other value."""
-    if flags.take(values_by_flag, "allow-privileged", "true") != "true":
-        yield "--allow-privileged=false is ignored: privileged containers are always allowed"
+def _service_account_problems(values_by_flag: flags.Flags) -> Iterator[str]:
+    """Yield a problem for each key or issuer other than the one that signs tokens."""
     signing_key = values_by_flag.get("service-account-signing-key-file", [""])[-1]
-    for file in values_by_flag.pop("service-account-key-file", ()):
+    for file in values_by_flag.get("service-account-key-file", ()):
         # A file with the signing key's name and another extension is taken to be its public half.
         if os.path.splitext(file)[0] != os.path.splitext(signing_key)[0]:
-            yield f"--service-account-key-file={file} is ignored: the signing key verifies tokens"
-    issuers = values_by_flag.get("service-account-issuer", [])
-    if len(issuers) > 1:
-        yield f"--service-account-issuer takes one value: using {issuers[0]}"
-        del issuers[1:]
+            yield f"--service-account-key-file={file}: only the signing key verifies tokens"
+    issuers = list(dict.fromkeys(values_by_flag.get("service-account-issuer", ())))
+    for issuer in issuers[1:]:
+        yield f"--service-account-issuer={issuer}: there is only one issuer, {issuers[0]}"
 
 
 def _serve(config: Config) -> int:
@@ -143,7 +123,11 @@ def _serve(config: Config) -> int:
 def main(version: str, *arguments: str) -> int:
     """Run until SIGTERM; return the exit code."""
     if arguments == ("--version",):
-        print("Kubernetes", releases.parse(version).git_version)
+        try:
+            print("Kubernetes", releases.parse(version).git_version)
+        except ValueError as error:
+            print(error, file=sys.stderr)
+            return 2
         return 0
     return program.run(PROGRAM, partial(configure, version, arguments), _serve)
 

@@ -9,10 +9,10 @@ import shlex
 import shutil
 import sys
 from pathlib import Path
+from urllib.parse import quote
 
 from pybernetes import own_process
 from pybernetes.linux.temporary import temporary_directory
-from pybernetes.machinery.releases import Release
 
 HASH_DIGITS = 12
 ETCD_HELP = """Pybernetes' store as etcd, for envtest. Also see `pybernetes-store --help`.
@@ -25,17 +25,18 @@ APISERVER_HELP = """Pybernetes' API server for envtest. Also see `pybernetes-api
   --runtime-config LIST"""
 
 
-def write(release: Release, parent: Path) -> Path:
-    """Write the programs for this release and Python environment; return their directory.
+def write(version: str, parent: Path) -> Path:
+    """Write the programs for a version and this Python environment; return their directory.
 
+    `version` may be any text; `kube-apiserver` fails for one that we lack.
     Each file is replaced atomically, since a suite may be using it. Raises OSError.
     """
     environment = hashlib.sha256(os.fsencode(sys.executable)).hexdigest()[:HASH_DIGITS]
-    directory = parent / f"{release.name}-{environment}"
+    directory = parent / f"{quote(version, safe='')}-{environment}"
     directory.mkdir(parents=True, exist_ok=True)
     scripts = {
         "etcd": _script(ETCD_HELP, "etcd"),
-        "kube-apiserver": _script(APISERVER_HELP, "apiserver", release.name),
+        "kube-apiserver": _script(APISERVER_HELP, "apiserver", version),
     }
     with temporary_directory(parent=directory) as staging:
         for name, script in scripts.items():

@@ -8,16 +8,14 @@ from functools import partial
 from pybernetes.component import config as configuration
 from pybernetes.services.store.config import Config
 
+from .. import upstream_flags
 from . import flags, program
 
 PROGRAM = "etcd"
 
 
-def configure(arguments: Sequence[str], warnings: list[str]) -> Config:
-    """Translate etcd's arguments into the store's settings. Raises ValueError.
-
-    For each flag that the store does not implement, a message is appended to `warnings`.
-    """
+def configure(arguments: Sequence[str]) -> Config:
+    """Translate etcd's arguments into the store's settings. Raises ValueError."""
     options = flags.parse(arguments)
     listen = _take_address(options, "listen-client-urls")
     peer = _take_address(options, "listen-peer-urls")
@@ -30,7 +28,9 @@ def configure(arguments: Sequence[str], warnings: list[str]) -> Config:
         "initial-cluster": f"{name}={peer}",
     }
     options = {flag: [value] for flag, value in defaults.items()} | options
-    store_arguments = [*flags.for_service(Config, options, warnings)]
+    problems: list[str] = []
+    store_arguments = [*flags.for_service(Config, options, upstream_flags.ETCD, problems)]
+    flags.refuse(problems)
     return configuration.parse(Config, PROGRAM, store_arguments, environ={})
 
 

@@ -6,6 +6,8 @@ from typing import Any
 
 from pybernetes.component.config import flags_of
 
+from ..upstream_flags import Harmless, is_harmless
+
 Flags = dict[str, list[str]]
 """The values of each flag, by its name without dashes."""
 
@@ -37,8 +39,10 @@ def take_list(flags: Flags, name: str) -> list[str]:
     return [item.strip() for value in flags.pop(name, ()) for item in value.split(",") if item]
 
 
-def for_service(config: Any, flags: Flags, warnings: list[str]) -> Iterator[str]:
-    """Yield the flags that a service has, and add a warning for each of the others.
+def for_service(
+    config: Any, flags: Flags, harmless: Harmless, problems: list[str]
+) -> Iterator[str]:
+    """Yield the flags that a service has, and add a problem for each other that is not harmless.
 
     `config` is the service's Config dataclass. A flag's alias is replaced by its main name.
     """
@@ -50,5 +54,11 @@ def for_service(config: Any, flags: Flags, warnings: list[str]) -> Iterator[str]
     for name, values in flags.items():
         if name in fields:
             yield from (f"{flags_of(fields[name])[0]}={value}" for value in values)
-        else:
-            warnings.append(f"--{name} is ignored: it is not implemented")
+        elif not is_harmless(harmless, name, values):
+            problems.append(f"--{name}={','.join(values)}: not implemented")
+
+
+def refuse(problems: Sequence[str]) -> None:
+    """Raise ValueError if there are problems, each of which starts with its flag."""
+    if problems:
+        raise ValueError("\n  ".join(("cannot honour these flags; remove them:", *problems)))

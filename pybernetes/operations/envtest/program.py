@@ -18,18 +18,14 @@ class Config(Protocol):
     def listen(self) -> str: ...
 
 
-def run[C: Config](
-    program: str, configure: Callable[[list[str]], C], serve: Callable[[C], int]
-) -> int:
+def run[C: Config](program: str, configure: Callable[[], C], serve: Callable[[C], int]) -> int:
     """Configure a service, open its port and call `serve`; return the exit code.
 
-    `configure` adds warnings to its argument, and raises ValueError. `serve` must enable the
-    garbage collector again after its imports.
+    `configure` raises ValueError. `serve` must enable the garbage collector after its imports.
     """
     gc.disable()  # imports create no garbage
-    warnings: list[str] = []
     try:
-        config = configure(warnings)
+        config = configure()
         # Listen before the slow imports: the health check then waits, instead of polling again.
         # `activate` registers the socket under its address, where the service finds it when it
         # starts.
@@ -37,8 +33,6 @@ def run[C: Config](
     except (ValueError, OSError) as error:
         _report(f"pybernetes envtest: {program}: {error}")
         return 2
-    for warning in warnings:
-        _report(f"pybernetes envtest: {program}: warning: {warning}")
     return serve(config)
 
 

@@ -91,18 +91,18 @@ def test_concurrent_commands_print_one_complete_directory_per_version(tmp_path: 
     assert (first / "kubectl").readlink() == tools / "kubectl"
 
 
-@pytest.mark.parametrize(("version", "nearest"), [("1.25.x", "1.31"), ("1.99", "1.37")])
-def test_another_version_gets_the_nearest(tmp_path: Path, version: str, nearest: str) -> None:
-    output, errors = envtest(version, "--bin-dir", tmp_path).communicate()
-    assert Path(output.strip()) == printed(envtest(nearest, "--bin-dir", tmp_path))
-    assert f"Kubernetes {version} cannot be emulated: using {nearest}" in errors
-
-
-def test_a_malformed_version_prints_only_an_error(tmp_path: Path) -> None:
-    process = envtest("new", "--bin-dir", tmp_path / "bin")
+@pytest.mark.parametrize("version", ["1.25.x", "1.99", "../new $(one)"])
+def test_a_version_that_we_lack_fails_the_command_and_its_kube_apiserver(
+    tmp_path: Path, version: str
+) -> None:
+    process = envtest(version, "--bin-dir", tmp_path)
     output, errors = process.communicate()
-    assert (process.returncode, output, os.listdir(tmp_path)) == (1, "", [])
-    assert "Kubernetes new is not supported" in errors
+    directory = Path(output.strip())
+    command = [directory / "kube-apiserver", "--cert-dir=."]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (process.returncode, result.returncode, directory.parent) == (1, 2, tmp_path)
+    assert f"Kubernetes {version} is not supported" in errors
+    assert f"Kubernetes {version} is not supported" in result.stderr
 
 
 def test_use_existing_cluster_gets_a_warning(tmp_path: Path) -> None:
@@ -211,7 +211,7 @@ def test_controllers_run_only_on_request_and_objects_survive_a_restart(
     assert "level=error" not in plane.log("kube-apiserver")
 
 
-def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None:
+def test_appended_flags_take_effect_or_are_harmless(unstarted: Environment) -> None:
     plane = unstarted
     policy = unstarted.directory / "policy.yaml"
     policy.write_text("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
@@ -219,14 +219,10 @@ def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None
     plane.start_apiserver(
         *("--audit-policy-file", str(policy), "--audit-log-path", "-", "-v", "4"),
         "--enable-admission-plugins=NamespaceAutoProvision",
-        "--feature-gates=NoSuchGate=true",
-        "--runtime-config=apps/v1=true,api/alpha=true",
+        "--runtime-config=apps/v1=true,api/alpha=false",
     )
     create(plane, "/api/v1/namespaces/new/configmaps", named("a"))
     until_logged(lambda: plane.log("kube-apiserver"), '"/api/v1/namespaces/new/configmaps"')
-    lines = plane.log("kube-apiserver").splitlines()
-    ignored = [line.split()[4] for line in lines if " is ignored: " in line]
-    assert ignored == ["--feature-gates=NoSuchGate=true", "--runtime-config=api/alpha=true", "--v"]
 
 
 @pytest.mark.parametrize(
@@ -234,6 +230,11 @@ def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None
     [
         ("--enable-admission-plugins=Nothing", "", 'plugin "Nothing" is unknown'),
         ("--insecure-port=8080", "", "--insecure-port was removed"),
+        ("--allow-privileged=false", "", "remove them:\n  --allow-privileged=false: not impl"),
+        ("--feature-gates=NoSuchGate=true", "", "--feature-gates=NoSuchGate=true: feature gate"),
+        ("--runtime-config=api/alpha=true", "", "--runtime-config=api/alpha=true: alpha and beta"),
+        ("--runtime-config=apps/v1=false", "", "APIs cannot be disabled"),
+        ("--service-account-key-file=old.pub", "", "old.pub: only the signing key verifies"),
         ("--v=2", "namespace,true", "PYBERNETES_ENVTEST_CONTROLLERS: Invalid value"),
     ],
 )
@@ -285,6 +286,6 @@ def test_a_user_who_is_not_root_runs_a_suite() -> None:
 def test_gates_have_the_defaults_of_kube_apiserver(
     tmp_path: Path, arguments: tuple[str, ...], is_on: bool
 ) -> None:
-    release = configure("1.36", (f"--cert-dir={tmp_path}", *arguments), warnings=[]).release
+    release = configure("1.36", (f"--cert-dir={tmp_path}", *arguments)).release
     assert not release.keeps_gated_fields
     assert release.disables("ContainerStopSignals") != is_on
