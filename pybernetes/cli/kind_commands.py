@@ -10,7 +10,7 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from pybernetes.cluster import data_dirs, directory_lock, hints, kubeconfig, preflight
+from pybernetes.cluster import data_dirs, directory_lock, hints, kubeconfig
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.formats import yaml_values
 from pybernetes.formats.platforms import go_architecture
@@ -26,12 +26,6 @@ KIND_PREFIX = "kind-"
 NAME_VARIABLE = "KIND_CLUSTER_NAME"
 DEFAULT_NAME = "kind"
 TIMEOUT_MIN_S = 300.0
-IGNORED_VARIABLES = (
-    "KIND_EXPERIMENTAL_PROVIDER",
-    "KIND_EXPERIMENTAL_DOCKER_NETWORK",
-    "KIND_EXPERIMENTAL_PODMAN_NETWORK",
-    "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER",
-)
 
 Arguments = argparse.Namespace
 
@@ -113,14 +107,7 @@ def create_cluster(arguments: Arguments) -> None:
     kubeconfigs.read(kubeconfig_path)  # reject a damaged kubeconfig before anything starts
     _log(arguments, f'Creating cluster "{name}" ...')
     on_warning = partial(warn, arguments)
-    spec_overrides = create.release_fields(kind_config, arguments.image, on_warning)
-    for text in config.warnings(kind_config, is_privileged=preflight.is_privileged()):
-        warn(arguments, text)
-    for variable in filter(os.environ.get, IGNORED_VARIABLES):
-        warn(arguments, f"{variable} is ignored: nodes are not containers")
-    spec_overrides |= create.spec_fields(
-        name, kind_config, on_warning, log=partial(_log, arguments)
-    )
+    spec_overrides = create.spec_fields(name, kind_config, arguments.image, on_warning)
     with directory_lock.held(directory):
         _refuse_existing(name, directory)  # again: only one of two concurrent commands may clean up
         try:
@@ -143,12 +130,13 @@ def _refuse_existing(name: str, directory: Path) -> None:
 
 
 def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
-    """Print the restrictions of a new cluster, and how to use it."""
-    from pybernetes.operations.kind import containerd
-
+    """Print the ports and the restrictions of a new cluster, and how to use it."""
+    for node in spec.kind_nodes:
+        for address, port, node_port, protocol in node["port_mappings"]:
+            target = f"{node['name']}:{node_port}"
+            _log(arguments, f" • Port {address}:{port}/{protocol} leads to {target}")
     notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
     notes += startup.pod_notes(spec)
-    notes += containerd.runtime_warnings(spec)
     for note in notes:
         warn(arguments, pasting.with_program(hints.for_cluster(note, spec.data_dir)))
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""

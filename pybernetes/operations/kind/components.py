@@ -2,7 +2,7 @@
 
 A kind config can pass flags to kube-apiserver and the other components, in kubeadm patches. Each
 flag is looked up in the `Config` class of our corresponding service. A flag that has no match there
-is ignored with a warning.
+is harmless, or else a problem (see `unsupported`).
 """
 
 import dataclasses
@@ -16,10 +16,28 @@ from pybernetes.component.config import environment_prefix, flags_of, variable_o
 from pybernetes.machinery import durations
 from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount, resolve
 
+from .. import upstream_flags
 from .kubeadm import COMPONENTS, Settings
 
 SERVICES = dict(zip(COMPONENTS, ("apiserver", "controller", "scheduler", "store"), strict=True))
 """Our service for each of kubeadm's apiServer, controllerManager, scheduler and etcd.local."""
+HARMLESS_FLAGS: dict[str, upstream_flags.Harmless] = {
+    "apiServer": {
+        **upstream_flags.APISERVER,
+        # These are kubeadm's own values, which many configs repeat.
+        "service-account-key-file": r"/etc/kubernetes/pki/sa\.(pub|key)",
+        "service-account-signing-key-file": r"/etc/kubernetes/pki/sa\.key",
+    },
+    "controllerManager": upstream_flags.CONTROLLER_MANAGER,
+    "scheduler": upstream_flags.SCHEDULER,
+    "etcd.local": upstream_flags.ETCD,
+}
+TOLERATION_FLAGS = (
+    "default-not-ready-toleration-seconds",
+    "default-unreachable-toleration-seconds",
+)
+"""Our API server has one setting for both."""
+TOLERATION_DEFAULT_S = "300"
 FIXED_FIELDS = (
     "listen",
     "extra_listen",
@@ -70,10 +88,11 @@ RENAMED_FLAGS = {
 AUDIT_LOG = "logs/audit.log"
 """The audit log's path in the data directory, if its path on the node is in no extra mount."""
 
-Warn = Callable[[str], None]
+Refuse = Callable[[str], None]
+"""Receives a problem."""
 
 
-def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) -> dict[str, str]:
+def environment(settings: Settings, mounts: Sequence[ExtraMount], refuse: Refuse) -> dict[str, str]:
     """Return the variables for all extraArgs. Raises ValueError.
 
     `mounts` are the extraMounts of the control plane's node.
@@ -93,21 +112,28 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
         paths = settings.volumes.get(component, {}).items()
         extra_volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
         for flag, values in settings.arguments[component].items():
+            if upstream_flags.is_harmless(HARMLESS_FLAGS[component], flag, values):
+                continue
             flag_path = f"{component}.extraArgs.{flag}"
-            field = _find_field(flag_path, flag, fields_by_flag, warn)
+            field = _find_field(flag_path, flag, fields_by_flag, refuse)
             if field is None:
                 continue
-            value = _convert_value(flag_path, flag, field, values, config_class, warn)
+            value = _convert_value(flag_path, flag, field, values, config_class, refuse)
             if Path in get_args(field.type) or field.name == "audit_log_path":
-                path = host_path(flag_path, value, extra_volumes, mounts, warn)
+                path = host_path(flag_path, value, extra_volumes, mounts, refuse)
                 if path is None:
                     continue
                 value = path
             our_flag = flags_of(field)[0]  # a second entry would be an alias
-            variable = variable_of(prefix, our_flag)
-            first_value = variables.setdefault(variable, value)
-            if first_value != value:
-                warn(f"{flag_path} is ignored: it shares {our_flag} with an earlier flag")
+            # Of the flags that share one of ours, the first applies. The concurrent-*-syncs only
+            # change speed, and TOLERATION_FLAGS are checked below.
+            variables.setdefault(variable_of(prefix, our_flag), value)
+    apiserver_flags = settings.arguments.get("apiServer", {})
+    tolerations = {
+        apiserver_flags.get(flag, [TOLERATION_DEFAULT_S])[-1] for flag in TOLERATION_FLAGS
+    }
+    if len(tolerations) > 1:
+        refuse(f"apiServer.extraArgs.{' and '.join(TOLERATION_FLAGS)}: must have the same value")
     # Our API server has a second toleration time, for pods that have a controller. Kubernetes' flag
     # stands for both.
     if seconds := variables.get("PYBERNETES_APISERVER_DEFAULT_TOLERATION_S"):
@@ -116,9 +142,9 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
 
 
 def _find_field(
-    flag_path: str, flag: str, fields_by_flag: dict[str, dataclasses.Field[Any]], warn: Warn
+    flag_path: str, flag: str, fields_by_flag: dict[str, dataclasses.Field[Any]], refuse: Refuse
 ) -> dataclasses.Field[Any] | None:
-    """Return the `Config` field for a Kubernetes flag; warn and return None if none may be set."""
+    """Return the `Config` field for a Kubernetes flag, or refuse the flag and return None."""
     our_flag = next((new for old, new in RENAMED_FLAGS.items() if re.fullmatch(old, flag)), flag)
     # Where Kubernetes has a duration flag `NAME`, ours is often `NAME-s`, in seconds.
     field = fields_by_flag.get(our_flag) or fields_by_flag.get(f"{flag}-s")
@@ -126,7 +152,7 @@ def _find_field(
         return field
     is_fixed = field is not None or our_flag.replace("-", "_") in FIXED_FIELDS
     reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
-    warn(f"{flag_path} is ignored: {reason}")
+    refuse(f"{flag_path}: {reason}")
     return None
 
 
@@ -136,7 +162,7 @@ def _convert_value(
     field: dataclasses.Field[Any],
     values: list[str],
     config_class: Any,
-    warn: Warn,
+    refuse: Refuse,
 ) -> str:
     """Convert the values of a Kubernetes flag to the text for a `Config` field.
 
@@ -145,12 +171,12 @@ def _convert_value(
     if field.name == "controllers":
         entries = ",".join(values).replace(",", " ").split()
         return ",".join(
-            entry for entry in entries if _check_controller(flag_path, entry, config_class, warn)
+            entry for entry in entries if _check_controller(flag_path, entry, config_class, refuse)
         )
     if get_origin(field.type) is tuple:
         return ",".join(values)
-    if len(values) > 1:
-        warn(f"{flag_path} takes one value: using {values[0]}")
+    if len(set(values)) > 1:
+        refuse(f"{flag_path}: takes only one value")
     is_go_duration = field.name.endswith("_s") and not flag.endswith(("-s", "-seconds"))
     if not is_go_duration:
         return values[0]
@@ -161,12 +187,12 @@ def _convert_value(
     return str(seconds if field.type is float else int(seconds))
 
 
-def _check_controller(flag_path: str, entry: str, config_class: Any, warn: Warn) -> bool:
-    """Return whether an entry of --controllers is valid; warn if it is not."""
+def _check_controller(flag_path: str, entry: str, config_class: Any, refuse: Refuse) -> bool:
+    """Return whether an entry of --controllers is valid; refuse it if it is not."""
     try:
         config_class(controllers=(entry,))
     except ValueError:
-        warn(f"{flag_path}: {entry} is ignored: the cluster has no such controller")
+        refuse(f"{flag_path}: {entry}: the cluster has no such controller")
         return False
     return True
 
@@ -176,9 +202,9 @@ def host_path(
     path: str,
     volumes: Sequence[ExtraMount],
     mounts: Sequence[ExtraMount],
-    warn: Warn,
+    refuse: Refuse,
 ) -> str | None:
-    """Return where a component's file is on the host; warn and return None if it is not.
+    """Return where a component's file is on the host; refuse it and return None if it is not.
 
     In kind, `volumes` lead from the component's pod to the node, and `mounts` from there to the
     host.
@@ -189,7 +215,6 @@ def host_path(
     if mount := resolve(mounts, volume.host_path if volume else Path(path)):
         return str(mount.host_path)
     if flag_path.endswith("audit-log-path"):
-        warn(f"{flag_path} is not in extraMounts: using the cluster's {AUDIT_LOG}")
         return AUDIT_LOG
-    warn(f"{flag_path} is ignored: {path} is not in the node's extraMounts")
+    refuse(f"{flag_path}: {path} is not in the node's extraMounts")
     return None

@@ -1,14 +1,13 @@
 """Parses kind's cluster config (kind.x-k8s.io/v1alpha4), for `pybernetes kind create cluster`.
 
-The classes mirror the file. The functions derive each node's name, labels and taints from it, and
-warnings for the settings that we ignore. An `index` is a node's position in `Cluster.nodes`.
+The classes mirror the file. The functions derive each node's name, labels and taints from it. An
+`index` is a node's position in `Cluster.nodes`.
 """
 
 import ipaddress
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -27,19 +26,6 @@ CONTROL_PLANE = "control-plane"
 CONTROL_PLANE_TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
 NODE_NAME_MAX = 63
 """The limit of the label kubernetes.io/hostname, in kind too."""
-NODE_IMAGE_PATHS = (
-    "/etc/containerd",
-    "/etc/kubernetes/manifests",
-    "/etc/ssl/certs",
-    "/var/lib/containerd",
-    "/usr/local/share/ca-certificates",
-    "/var/lib/etcd",
-    "/var/lib/kubelet/config.json",
-    "/var/local-path-provisioner",
-)
-"""Paths that programs in kind's node image use. Our nodes do not, so a mount gets a warning."""
-SERVICE_SUBNET_IPV6 = "fd00:10:96::/112"
-"""kind's default."""
 
 _VALID_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
 _DOCUMENT_SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
@@ -108,7 +94,7 @@ class Networking(_Strict, frozen=True, kw_only=True):
     """Addresses and ports of the cluster."""
 
     ip_family: str = "ipv4"
-    api_server_port: int = 0
+    api_server_port: Annotated[int, Meta(ge=-1, le=65535)] = 0
     api_server_address: str = LOOPBACK
     pod_subnet: str = ""
     service_subnet: str = ""
@@ -262,22 +248,30 @@ def taints(cluster: Cluster, index: int) -> list[str]:
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
     """Return the fields of ClusterSpec for the subnets that can be honoured.
 
-    An IPv4 subnet needs root and must be a /16. Dual stack adds an IPv6 subnet only for Services.
+    Only root can choose the pod subnet, and only Services get an IPv6 subnet.
     """
-    requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
     fields = {}
-    for field, text in requested.items():
-        for cidr in _split_cidrs(text):
-            if is_privileged and re.fullmatch(r"[0-9.]+/16", cidr):
-                fields[field] = cidr
-    service_cidrs = _split_cidrs(networking.service_subnet)
-    if networking.ip_family == "dual" or len(service_cidrs) > 1:
-        ipv6_cidrs = (cidr for cidr in service_cidrs if ":" in cidr)
-        fields["service_cidr_ipv6"] = next(ipv6_cidrs, SERVICE_SUBNET_IPV6)
+    for cidr in split_cidrs(networking.pod_subnet):
+        if is_privileged and (subnet := first_16(cidr)):
+            fields["pod_cidr"] = subnet
+    for cidr in split_cidrs(networking.service_subnet):
+        if ":" in cidr:
+            fields["service_cidr_ipv6"] = cidr
+        elif subnet := first_16(cidr):
+            fields["service_cidr"] = subnet
     return fields
 
 
-def _split_cidrs(text: str) -> list[str]:
+def first_16(cidr: str) -> str:
+    """Return the first /16 of an IPv4 range, as a cluster's ranges are /16s; "" if it has none."""
+    try:
+        return str(next(ipaddress.IPv4Network(cidr, strict=False).subnets(new_prefix=16)))
+    except ValueError:
+        return ""
+
+
+def split_cidrs(text: str) -> list[str]:
+    """Return the ranges in a podSubnet or a serviceSubnet."""
     return text.replace(",", " ").split()
 
 
@@ -285,76 +279,6 @@ def api_address(networking: Networking) -> str:
     """Return the one IPv4 address on which the API server listens."""
     address = networking.api_server_address
     return LOOPBACK if address in ("", ANY_IP) or ":" in address else address
-
-
-def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
-    """Yield a warning for each ignored setting.
-
-    Node images and feature gates are left to `release.choose`, which picks the Kubernetes version.
-    """
-    for key in cluster.runtime_config:
-        yield f"runtimeConfig.{key} is ignored: the set of APIs cannot be changed"
-    yield from _patch_warnings(cluster)
-    for path in containerd.parse(cluster.containerd_config_patches).ignored:
-        yield f"containerdConfigPatches: {path} is ignored: the cluster has no such setting"
-    if cluster.containerd_json_patches:
-        yield "containerdConfigPatchesJSON6902 is ignored: the cluster has no containerd of its own"
-    if sum(node.role == CONTROL_PLANE for node in cluster.nodes) > 1:
-        yield "several control-plane nodes share one API server and one store"
-    networking_warnings = _networking_warnings(cluster.networking, is_privileged=is_privileged)
-    yield from (f"networking.{text}" for text in networking_warnings)
-    for index, node in enumerate(cluster.nodes):
-        yield from (f"nodes[{index}].{text}" for text in _node_warnings(node))
-
-
-def _patch_warnings(cluster: Cluster) -> Iterator[str]:
-    indices = range(len(cluster.nodes))
-    texts = (text for index in indices for text in kubeadm_settings(cluster, index).warnings)
-    for text in dict.fromkeys(texts):  # the cluster's patches give each node the same warnings
-        yield f"kubeadmConfigPatches: {text}"
-    for index in indices:
-        if index == api_server_node(cluster):
-            continue
-        if any(patch.kind == kubeadm.CLUSTER for patch in _parse_patches(cluster, index)):
-            text = "is ignored: the control plane runs on the first control-plane node"
-            yield f"nodes[{index}].kubeadmConfigPatches: {kubeadm.CLUSTER} {text}"
-
-
-def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iterator[str]:
-    if networking.ip_family == "dual":
-        yield "ipFamily dual only allocates IPv6 Service IPs: pods, nodes and routing are IPv4"
-    elif networking.ip_family != "ipv4":
-        yield f"ipFamily {networking.ip_family} is ignored: the cluster is IPv4 only"
-    if re.match(r"[^,]*:.*,", networking.service_subnet):  # the first of several is IPv6
-        yield "serviceSubnet is reordered: IPv4 is always the primary family"
-    if networking.api_server_address not in ("", api_address(networking)):
-        yield f"apiServerAddress {networking.api_server_address} is ignored: using {LOOPBACK}"
-    usable = subnets(networking, is_privileged=is_privileged).values()
-    for field, text in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
-        for cidr in _split_cidrs(text):
-            if cidr not in usable:
-                yield f"{field}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
-    if networking.disable_default_cni:
-        yield "disableDefaultCNI is ignored: the pod network is built in"
-    if networking.kube_proxy_mode:
-        yield f"kubeProxyMode {networking.kube_proxy_mode} is ignored: the proxy has one mode"
-    if networking.dns_search is not None:
-        yield "dnsSearch is ignored: nodes use the host's resolv.conf"
-
-
-def _node_warnings(node: Node) -> Iterator[str]:
-    for index, mount in enumerate(node.extra_mounts):
-        field = f"extraMounts[{index}]"
-        if f"{mount.container_path}/".startswith(tuple(f"{path}/" for path in NODE_IMAGE_PATHS)):
-            yield f"{field} is only for volumes: the node does not use {mount.container_path}"
-        if mount.selinux_relabel:
-            yield f"{field}.selinuxRelabel is ignored: the files keep their labels"
-    for index, mapping in enumerate(node.extra_port_mappings):
-        field = f"extraPortMappings[{index}]"
-        if mapping.protocol.upper() == "SCTP":
-            yield f"{field} is ignored: SCTP is not supported"
-        elif mapping.listen_address not in ("", mapping.address):
-            yield f"{field}.listenAddress {mapping.listen_address} is ignored: using {LOOPBACK}"
 
 
 def _is_ipv4(address: str) -> bool:

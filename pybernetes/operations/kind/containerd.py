@@ -10,15 +10,25 @@ from dataclasses import field
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster.spec import KIND_LOGINS, ClusterSpec
+from pybernetes.cluster.spec import KIND_LOGINS, ClusterError, ClusterSpec
 from pybernetes.engine.core import mirrors
 from pybernetes.engine.core.references import HUB
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 
+from ..upstream_flags import ANY, Harmless, is_harmless
+
 AUTH_FIELDS = ("username", "password", "auth", "identitytoken")
 """The fields of a login, which are the same for containerd and in Docker's config.json."""
+HARMLESS_FIELDS: Harmless = {
+    r"version|debug\..*": ANY,
+    # Files get there by an extra mount, which is refused, or by `docker exec`, which fails.
+    r"plugins\..*\.registry\.config_path": ANY,
+    r"plugins\..*\.auth\.email": ANY,
+    r"plugins\..*\.(snapshotter|discard_unpacked_layers|disable_snapshot_annotations)": ANY,
+    r"plugins\..*\.(max_concurrent_downloads|sandbox_image|SystemdCgroup)": ANY,
+}
 
 
 @dataclass(slots=True)
@@ -30,8 +40,8 @@ class Registries:
     insecure: list[str] = field(default_factory=list)
     auths: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     """The logins by host, as in Docker's config.json."""
-    ignored: list[str] = field(default_factory=list)
-    """The paths of all other fields."""
+    unsupported: list[str] = field(default_factory=list)
+    """The paths of the other fields, unless they are harmless."""
 
 
 def parse(patches: Sequence[str]) -> Registries:
@@ -49,8 +59,8 @@ def parse(patches: Sequence[str]) -> Registries:
                         registries.insecure.append(host)
                 case ("registry", "configs", host, "auth", name), str() if name in AUTH_FIELDS:
                     registries.auths.setdefault(_login_scope(host), {})[name] = value
-                case _:
-                    registries.ignored.append(".".join(path))
+                case _ if not is_harmless(HARMLESS_FIELDS, ".".join(path), [str(value)]):
+                    registries.unsupported.append(".".join(path))
     return registries
 
 
@@ -104,17 +114,15 @@ def save_logins(patches: Sequence[str], data_dir: Path) -> dict[str, str]:
     return {"docker_login": str(path)}
 
 
-def runtime_warnings(spec: ClusterSpec) -> list[str]:
-    """Return a warning if the runtime of a started cluster does not use its registry settings."""
+def check_runtime(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the runtime of a started cluster does not use its registry settings."""
     # "registries" is a pair of lists: the mirrors and the insecure registries.
     if not any(spec.kind_nodes[0]["registries"]):
-        return []
+        return
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
     runtime = choice.runtime if choice else spec.runtime
-    if runtime not in ("docker", "cri"):
-        return []
-    return [
-        f"containerdConfigPatches: mirrors and insecure_skip_verify are ignored: the {runtime}"
-        " runtime pulls with its engine's own settings. To use them, create the cluster with"
-        " PYBERNETES_KIND_RUNTIME=process"
-    ]
+    if runtime in ("docker", "cri"):
+        raise ClusterError(
+            f"containerdConfigPatches: the {runtime} runtime pulls with its engine's own settings."
+            " Remove mirrors and insecure_skip_verify, or unset PYBERNETES_KIND_RUNTIME"
+        )

@@ -1,6 +1,6 @@
 """Starts a cluster from kind's config, for `pybernetes kind create cluster`.
 
-`release_fields` and `spec_fields` convert the config to fields of ClusterSpec. `start` brings the
+`spec_fields` converts the config to fields of ClusterSpec, or refuses it. `start` brings the
 cluster up with them, and adds the objects that scripts expect to find in a kind cluster.
 """
 
@@ -8,7 +8,7 @@ import asyncio
 import io
 import os
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing, redirect_stdout
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,8 @@ from pybernetes.rules.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..start.up import bring_up
-from . import config, containerd, coredns, kind_release, release
+from . import config, containerd, coredns, kind_release, release, sudo, unsupported
+from .release import VERSION_VARIABLE
 
 FIELDS_BY_VARIABLE = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
@@ -31,33 +32,43 @@ FIELDS_BY_VARIABLE = {
     "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
 }
 """Environment variables for flags of `pybernetes up` that kind does not have."""
-VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
-"""Sets the Kubernetes version if no node image has a version in its tag."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT"
 """If `false` or `0`, the cluster is like that of `pybernetes up --no-strict`."""
-STRICT_VERSION_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
-"""If `true`, a node image whose version cannot be emulated is an error."""
+NETWORK_VARIABLES = ("KIND_EXPERIMENTAL_DOCKER_NETWORK", "KIND_EXPERIMENTAL_PODMAN_NETWORK")
+"""kind's variables that put the nodes beside other containers. Its others are harmless."""
+UNPRIVILEGED_PORT_MIN = 1_024
 ISSUER_VARIABLE = "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER"
 PATCHED_FIELDS = ("cluster_domain", "certificate_lifetime", "cloud_provider")
 """The settings from kubeadmConfigPatches that become ClusterSpec fields of the same name."""
 
 
-def release_fields(
-    cluster: config.Cluster, image: str, warn: Callable[[str], None]
-) -> dict[str, str]:
-    """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
+class UnsupportedError(ClusterError):
+    """The cluster cannot honour some settings; see `unsupported`."""
+
+    def __init__(self, problems: Iterable[str]) -> None:
+        self.problems = list(dict.fromkeys(problems))
+        heading = "failed to create cluster: cannot honour these settings; remove or change them:"
+        super().__init__("\n  ".join((heading, *self.problems)))
+
+
+def spec_fields(
+    name: str, cluster: config.Cluster, image: str, warn: Callable[[str], None]
+) -> dict[str, Any]:
+    """Return the fields of ClusterSpec for a config and for --image. Raises ClusterError."""
     choice = release.choose(cluster, image, _default_version())
-    for subject, warning in choice.unmet.items():
-        if os.environ.get(STRICT_VERSION_VARIABLE) == "true":
-            raise ClusterError(
-                f"{subject} cannot be emulated: the tags of all nodes must name the same"
-                f" Kubernetes version, from {releases.SUPPORTED}. If no tag names a version,"
-                f" set {VERSION_VARIABLE}"
-            )
-        warn(warning)
+    is_privileged = preflight.is_privileged()
+    problems = [*choice.problems, *unsupported.problems(cluster, is_privileged=is_privileged)]
+    for variable in filter(os.environ.get, NETWORK_VARIABLES):
+        problems.append(f"${variable}: nodes are not containers, and join no such network")
+    fields = _cluster_fields(name, cluster, problems.append)
+    problems += _host_port_problems(fields)
+    if problems:
+        raise UnsupportedError(problems)
     for text in choice.warnings:
         warn(text)
-    return {"kubernetes_version": choice.version, "feature_gates": choice.feature_gates}
+    if sum(node.role == config.CONTROL_PLANE for node in cluster.nodes) > 1:
+        warn("several control-plane nodes share one API server and one store")
+    return {"kubernetes_version": choice.version, "feature_gates": choice.feature_gates, **fields}
 
 
 def _default_version() -> release.Default:
@@ -74,23 +85,20 @@ def _default_version() -> release.Default:
     minor, is_exact = kind_release.nearest_kubernetes(requested_kind)
     if is_exact:
         return release.Default(minor)
-    warning = (
-        f"The default Kubernetes version of kind v{requested_kind} cannot be emulated."
-        f" The cluster runs 1.{minor}, the nearest version that can"
+    problem = (
+        f"kind v{requested_kind}: its default Kubernetes version cannot be emulated; name one of"
+        f" {releases.SUPPORTED} in a node image, or in {VERSION_VARIABLE}"
     )
-    return release.Default(minor, warning=warning)
+    return release.Default(minor, problem=problem)
 
 
-def spec_fields(
-    name: str, cluster: config.Cluster, warn: Callable[[str], None], log: Callable[[str], None]
+def _cluster_fields(
+    name: str, cluster: config.Cluster, refuse: Callable[[str], None]
 ) -> dict[str, Any]:
-    """Return the fields of ClusterSpec for a config. Raises ClusterError.
-
-    `warn` receives the warnings, and `log` the progress messages.
-    """
+    """Return the fields that do not depend on the version. Raises ClusterError."""
     node_names = config.node_names(name, cluster)
     try:
-        kubelet_configs, patched_fields = _patched_fields(cluster, warn)
+        kubelet_configs, patched_fields = _patched_fields(cluster, refuse)
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     registries = containerd.parse(cluster.containerd_config_patches)
@@ -104,7 +112,7 @@ def spec_fields(
             "addons": True,
             "mounts": [mount.flag for mount in node.extra_mounts],
             "private_host_paths": True,
-            "port_mappings": list(_port_mappings(node_names[index], node, warn, log)),
+            "port_mappings": list(_port_mappings(node)),
             "kubelet": kubelet_configs[index],
             # These mirrors are alternative image registries, and unrelated to mirror pods.
             "registries": [registries.mirrors, registries.insecure],
@@ -142,7 +150,7 @@ def _is_strict() -> bool:
 
 
 def _patched_fields(
-    cluster: config.Cluster, warn: Callable[[str], None]
+    cluster: config.Cluster, refuse: Callable[[str], None]
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return each node's KubeletConfiguration, and ClusterSpec fields, from kubeadmConfigPatches.
 
@@ -162,19 +170,19 @@ def _patched_fields(
     if any(settings.arguments or settings.kubelet for settings in node_settings):
         from . import components, kubelet  # imported late, because they load parts of the services
 
-        warnings: list[str] = []
+        problems: list[str] = []
         mounts = [
             extra_mounts.parse(mount.flag for mount in node.extra_mounts) for node in cluster.nodes
         ]
         fields["environment"] = components.environment(
-            control_plane, mounts[control_plane_index], warnings.append
+            control_plane, mounts[control_plane_index], problems.append
         )
         kubelet_configs = [
-            kubelet.configuration(settings, node_mounts, warnings.append)
+            kubelet.configuration(settings, node_mounts, problems.append)
             for settings, node_mounts in zip(node_settings, mounts, strict=True)
         ]
-        for text in dict.fromkeys(warnings):
-            warn(f"kubeadmConfigPatches: {text}")
+        for text in problems:
+            refuse(f"kubeadmConfigPatches: {text}")
     if domain := fields.get("cluster_domain"):
         if problems := dns1123_subdomain_errors(domain):
             raise ValueError(f"networking.dnsDomain: {domain}: {problems[0]}")
@@ -184,25 +192,30 @@ def _patched_fields(
     return kubelet_configs, fields
 
 
-def _port_mappings(
-    node_name: str, node: config.Node, warn: Callable[[str], None], log: Callable[[str], None]
-) -> Iterator[list[Any]]:
-    """Yield `[host address, host port, node port, protocol]` for a node's extraPortMappings.
-
-    A mapping whose host port is unavailable causes a warning, but is still yielded.
-    """
+def _port_mappings(node: config.Node) -> Iterator[list[Any]]:
+    """Yield `[host address, host port, node port, protocol]` for a node's extraPortMappings."""
     for mapping in node.extra_port_mappings:
         host_port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
-        protocol = mapping.protocol.upper()
-        if protocol == "SCTP":  # unsupported; `config.py` has the warning for it
-            continue
-        if not ports.is_free(host_port, mapping.address, is_udp=protocol == "UDP"):
-            warn(f"hostPort {host_port} is in use or needs root: {node_name} cannot listen there")
-        else:
-            target = f"{node_name}:{mapping.container_port}"
-            log(f" • Port {mapping.address}:{host_port}/{protocol} leads to {target}")
         for address in _listen_addresses(mapping.address):
-            yield [address, host_port, mapping.container_port, protocol]
+            yield [address, host_port, mapping.container_port, mapping.protocol.upper()]
+
+
+def _host_port_problems(fields: dict[str, Any]) -> Iterator[str]:
+    """Yield a problem for each host port on which the cluster could not listen."""
+    listeners = [("networking.apiServerPort", fields["api_address"], fields["api_port"], "TCP")]
+    for index, node in enumerate(fields["kind_nodes"]):
+        field = f"nodes[{index}].extraPortMappings: hostPort"
+        for address, port, _node_port, protocol in node["port_mappings"]:
+            listeners.append((field, address, port, protocol))
+    taken = set()
+    for field, address, port, protocol in listeners:
+        if (address, port, protocol) in taken:
+            yield f"{field} {port}/{protocol}: the config uses it twice"
+        elif not ports.is_free(port, address, is_udp=protocol == "UDP"):
+            needs_root = port < UNPRIVILEGED_PORT_MIN and not preflight.is_privileged()
+            reason = f"needs root; set {sudo.VARIABLE}=true" if needs_root else "is in use"
+            yield f"{field} {port}/{protocol}: {reason}"
+        taken.add((address, port, protocol))
 
 
 def _listen_addresses(address: str) -> list[str]:
@@ -238,6 +251,7 @@ def start(
     # The output of `bring_up` is dropped, since it has process names, not kind's node names.
     with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)
+    containerd.check_runtime(spec)  # with `auto`, the runtime is known only now
     try:
         asyncio.run(asyncio.wait_for(_add_kind_objects(spec, cluster), timeout_s))
     except ApiError as error:

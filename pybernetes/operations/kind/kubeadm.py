@@ -2,7 +2,7 @@
 
 kind generates kubeadm's config documents, and lets a user patch them. We run no kubeadm, so the
 patches are applied to nearly empty documents. Each field of the result is then stored in
-`Settings`, or ignored with a warning.
+`Settings`, or is harmless, or is a problem (see `unsupported`).
 """
 
 import re
@@ -15,6 +15,8 @@ from pybernetes.machinery import names
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.patch import apply_json_patch, merge
 from pybernetes.primitives.dataclass import dataclass
+
+from ..upstream_flags import ANY, Harmless, is_harmless
 
 CLUSTER = "ClusterConfiguration"
 KUBELET = "KubeletConfiguration"
@@ -35,6 +37,14 @@ VALUE_KEYS = {
     f"{KUBELET_ARGS}.cloud-provider": "cloud_provider",
 }
 """The fields that have one string, and their keys in `Settings.values`."""
+HARMLESS_FIELDS: Harmless = {
+    r"(dns\.|etcd\.local\.)?image(Repository|Tag)|etcd\.local\.dataDir": ANY,
+    r"timeouts\..*|(apiServer\.timeoutForControlPlane|discovery\.timeout)": ANY,
+    r"nodeRegistration\.(criSocket|ignorePreflightErrors|imagePull(Policy|Serial))": ANY,
+    r"KubeProxyConfiguration\.(conntrack|ipvs|logging|clientConnection)\..*": ANY,
+    r"KubeProxyConfiguration\.(iptables|nftables)\.(minSync|sync)Period": ANY,
+    r"KubeProxyConfiguration\.mode": "|iptables|nftables",
+}
 
 _NODE_SKELETON: dict[str, Any] = {"nodeRegistration": {"kubeletExtraArgs": {}}}
 _SKELETONS: dict[str, Any] = {
@@ -77,9 +87,11 @@ class Settings:
     """The node's taints, as KEY[=VALUE]:EFFECT; None leaves the default."""
     feature_gates: dict[str, str] = field(default_factory=dict)
     """The feature gates of all components together, because the cluster has only one set."""
+    runtime_config: dict[str, str] = field(default_factory=dict)
+    """The entries of the API server's --runtime-config."""
     kubelet: dict[str, Any] = field(default_factory=dict)
     """The fields of the KubeletConfiguration."""
-    warnings: list[str] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
 
 
 def merge_patch(text: str) -> Iterator[Patch]:
@@ -139,7 +151,7 @@ def settings(patches: list[Patch]) -> Settings:
                 documents[kind] = merge(document, patch.body)
         except ApiError:
             text = f"{patch.body.get('op')} {patch.body['path']}"
-            result.warnings.append(f"{text} is ignored: it does not apply to the {patch.kind}")
+            result.problems.append(f"{text}: the {patch.kind} has no such field here")
     for kind, tree in documents.items():
         if not isinstance(tree, dict):
             raise ValueError(f"{kind}: must be a mapping")
@@ -159,8 +171,9 @@ def settings(patches: list[Patch]) -> Settings:
         # Paths in other documents start with their kind: `KubeletConfiguration.featureGates.X`.
         path_prefix = "" if kind in (CLUSTER, INIT) else kind
         for path, value in _leaves(fields, path_prefix):
-            if not _store_field(result, path, value):
-                result.warnings.append(f"{path} is ignored: the cluster has no such setting")
+            is_stored = _store_field(result, path, value)
+            if not (is_stored or is_harmless(HARMLESS_FIELDS, path, [str(value)])):
+                result.problems.append(f"{path}: the cluster has no such setting")
     return result
 
 
@@ -181,6 +194,8 @@ def _store_field(result: Settings, path: str, value: Any) -> bool:
         result.taints = [taint(path, item) for item in _require_list(path, value)]
     elif path.endswith("Args.feature-gates") and component != "etcd.local":
         result.feature_gates.update(parse_pairs(_as_strings(path, value)))
+    elif path == "apiServer.extraArgs.runtime-config":
+        result.runtime_config.update(parse_pairs(_as_strings(path, value)))
     elif section in (f"{KUBELET}.featureGates", "KubeProxyConfiguration.featureGates"):
         result.feature_gates[name] = _as_strings(path, value)[-1]
     elif is_flag:

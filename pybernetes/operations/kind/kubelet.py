@@ -20,8 +20,9 @@ from pybernetes.services.nodeagent.core.node.settings import (
 from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount
 from pybernetes.services.nodeagent.node.settings import LOCAL
 
+from ..upstream_flags import ANY, Harmless, is_harmless
 from . import kubeadm
-from .components import Warn, host_path
+from .components import Refuse, host_path
 
 RENAMED_FLAGS = {
     "pod-max-pids": "podPidsLimit",
@@ -35,6 +36,16 @@ FIXED_FIELDS = ("cgroupRoot", "registerNode")
 """The fields that the cluster sets itself, and that a patch cannot change."""
 PATH_FIELDS = ("staticPodPath", "resolvConf")
 """The fields with a path on the node, which must be translated to the host."""
+HARMLESS_SETTINGS: Harmless = {
+    "v|vmodule|logging|loggingformat|enable(contention)?profiling(handler)?": ANY,
+    "kubeapi(qps|burst)|event(record)?qps|eventburst|registry(pull)?qps|registryburst": ANY,
+    "serializeimagepulls|maxparallelimagepulls|runtimerequesttimeout|cgroupdriver": ANY,
+    "failswapon|failcgroupv1": "false",
+    "authenticationtokenwebhook|rotatecertificates|registernode": "true",
+    "authorizationmode": "webhook",
+    "readonlyport": "0",
+}
+"""Names and values are in lower case and without dashes, to match both a field and its flag."""
 
 _TYPE_BY_FIELD = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 """The type of each supported field, by its name in the file, such as `maxPods`."""
@@ -54,14 +65,14 @@ def defaults(waits: Waits) -> dict[str, Any]:
 
 
 def configuration(
-    settings: kubeadm.Settings, mounts: Sequence[ExtraMount], warn: Warn
+    settings: kubeadm.Settings, mounts: Sequence[ExtraMount], refuse: Refuse
 ) -> dict[str, Any]:
     """Return the KubeletConfiguration fields that a node's patches set. Raises ValueError.
 
-    A flag overrides the field of the same meaning. Unsupported settings are dropped with a warning.
+    A flag overrides the field of the same meaning. `refuse` gets the unsupported settings.
     `mounts` are the node's `extraMounts`, which tell where its paths are on the host.
     """
-    # Each item is the setting's name in warnings, the name of its field, and its value.
+    # Each item is the setting's name in problems, the name of its field, and its value.
     requested = [
         (f"{KIND}.{field_name}", field_name, value)
         for field_name, value in settings.kubelet.items()
@@ -73,19 +84,26 @@ def configuration(
         )
     fields: dict[str, Any] = {}
     for subject, field_name, value in requested:
+        if _is_harmless(subject, value):
+            continue
         if field_name not in _TYPE_BY_FIELD or field_name in FIXED_FIELDS:
             reason = (
                 "the cluster sets it"
                 if field_name in FIXED_FIELDS
                 else "the cluster has no such setting"
             )
-            warn(f"{subject} is ignored: {reason}")
+            refuse(f"{subject}: {reason}")
         elif field_name not in PATH_FIELDS:
             fields[field_name] = value
-        elif path := host_path(subject, str(value), volumes=(), mounts=mounts, warn=warn):
+        elif path := host_path(subject, str(value), volumes=(), mounts=mounts, refuse=refuse):
             fields[field_name] = path
     settings_of({**defaults(KUBERNETES), **fields})  # only to validate them
     return fields
+
+
+def _is_harmless(subject: str, value: Any) -> bool:
+    name = subject.rpartition(".")[2].replace("-", "").lower()
+    return is_harmless(HARMLESS_SETTINGS, name, [str(value).lower()])
 
 
 def _flag_value(field_name: str, values: list[str]) -> Any:

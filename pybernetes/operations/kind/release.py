@@ -11,6 +11,7 @@ from typing import NamedTuple
 from pybernetes.machinery import releases
 from pybernetes.primitives.dataclass import dataclass
 
+from ..upstream_flags import runtime_config_problem
 from . import config
 
 _IMAGE = re.compile(
@@ -20,6 +21,8 @@ _IMAGE = re.compile(
     r"[^/]*"  # the rest of the tag and the digest, as in ".1@sha256:..."
 )
 _KIND_IMAGE = re.compile(r"(.*/)?kindest/node")
+VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
+"""Sets the Kubernetes version if no node image has a version in its tag."""
 
 
 class Default(NamedTuple):
@@ -28,8 +31,8 @@ class Default(NamedTuple):
     minor: int
     set_by: str = ""
     """The setting in which the user has named this version; empty if it is only implied."""
-    warning: str = ""
-    """A warning to print if this version is used."""
+    problem: str = ""
+    """The problem that the cluster has if it gets this version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,19 +41,17 @@ class Choice:
 
     version: str
     feature_gates: str
-    unmet: dict[str, str]
-    """A warning for each image that does not name `version`.
-
-    A key has the setting and its image, such as `nodes[1].image kindest/node:v1.20.0`.
-    """
+    problems: list[str]
+    """The settings that the cluster cannot honour, as in `unsupported`."""
     warnings: list[str]
-    """The warnings about all other settings."""
+    """A warning for each image of which only the version counts, if that may surprise."""
 
 
 def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     """Choose by `image`, else by the nodes' images, else by a kubeadm patch, else `default`.
 
-    A version that cannot be emulated gets the nearest one that can.
+    A version that cannot be emulated is a problem. The nearest one stands in for it, so that the
+    other problems are found too.
     """
     images = {"--image": image} if image else _node_images(cluster)
     # The config's kubeadmConfigPatches may set a kubernetesVersion, such as "v1.33.1".
@@ -59,41 +60,42 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # parse it as an image's tag
     image_minors = map(_minor_in_tag, images.values())
     tagged_minor = next((minor for minor in image_minors if minor is not None), None)
+    problems = []
     warnings = []
     set_by = ""  # the setting, other than an image, in which the user has named the version
     if tagged_minor is not None:
         minor = _nearest_supported(tagged_minor)
     elif patched_minor is not None:
         minor = _nearest_supported(patched_minor)
-        set_by = "kubernetesVersion" if patched_minor == minor else ""
+        set_by = "kubernetesVersion"
     else:
         minor = default.minor
         set_by = default.set_by
-        if default.warning:
-            warnings.append(default.warning)
-    # The version is chosen. Warn about each setting that does not have its full effect.
-    unmet = {}
+        if default.problem:
+            problems.append(default.problem)
     for field, image_name in images.items():
         subject = f"{field} {image_name}"
         named_minor = _minor_in_tag(image_name)
         if named_minor is None and set_by:
             warnings.append(f"{subject} names no version: {set_by} chooses Kubernetes 1.{minor}")
         elif named_minor != minor:
-            unmet[subject] = _mismatch_warning(subject, named_minor, minor)
+            problems.append(_version_problem(subject, named_minor, minor))
         elif not _KIND_IMAGE.match(image_name):
             warnings.append(
                 f"{subject} only chooses the Kubernetes version: nodes do not run in an image"
             )
     if patch_version and patched_minor != minor:
-        warnings.append(
-            _mismatch_warning(f"kubernetesVersion {patch_version}", patched_minor, minor)
-        )
-    gates, gate_warnings = _settable_gates(cluster, minor)
+        subject = f"kubernetesVersion {patch_version}"
+        problems.append(_version_problem(subject, patched_minor, minor))
+    for api, value in (cluster.runtime_config | kubeadm_settings.runtime_config).items():
+        if problem := runtime_config_problem(minor, f"{api}={value}"):
+            problems.append(f"runtimeConfig.{api}: {problem}")
+    gates, gate_problems = _settable_gates(cluster, minor)
     return Choice(
         version=releases.Release(minor).name,
         feature_gates=",".join(gates),
-        unmet=unmet,
-        warnings=warnings + gate_warnings,
+        problems=problems + gate_problems,
+        warnings=warnings,
     )
 
 
@@ -124,33 +126,28 @@ def _nearest_supported(minor: int) -> int:
     return nearest_minor
 
 
-def _mismatch_warning(subject: str, named_minor: int | None, minor: int) -> str:
-    """Return the warning for a setting that does not name the cluster's version."""
+def _version_problem(subject: str, named_minor: int | None, minor: int) -> str:
+    """Return the problem of a setting that does not name the cluster's version."""
     if named_minor is None:
-        return (
-            f"{subject} is ignored, as it names no version: the cluster runs Kubernetes 1.{minor}"
-        )
-    if _nearest_supported(named_minor) == minor:
-        return (
-            f"{subject}: Kubernetes 1.{named_minor} cannot be emulated."
-            f" The cluster runs 1.{minor}, the nearest version that can"
-        )
-    return f"{subject} is ignored: the cluster runs Kubernetes 1.{minor}"
+        return f"{subject}: names no version; put one in the tag, or set {VERSION_VARIABLE}"
+    if _nearest_supported(named_minor) != named_minor:
+        return f"{subject}: only Kubernetes {releases.SUPPORTED} can be emulated"
+    return f"{subject}: all nodes have one version, and another setting chooses 1.{minor}"
 
 
 def _settable_gates(cluster: config.Cluster, minor: int) -> tuple[list[str], list[str]]:
-    """Return the gates as NAME=VALUE, and a warning for each that cannot be set."""
-    warnings = []
+    """Return the gates as NAME=VALUE, and a problem for each that cannot be set."""
+    problems = []
     gates = []
     for gate, value in dict(_feature_gates(cluster)).items():
         problem = "must be true or false"
         if value in ("true", "false"):
             problem = releases.gate_problem(minor, gate, value == "true")
         if problem:
-            warnings.append(f"featureGates.{gate} is ignored: {problem}")
+            problems.append(f"featureGates.{gate}: {problem}")
         else:
             gates.append(f"{gate}={value}")
-    return gates, warnings
+    return gates, problems
 
 
 def _feature_gates(cluster: config.Cluster) -> Iterator[tuple[str, str]]:

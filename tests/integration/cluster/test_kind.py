@@ -33,7 +33,7 @@ CONFIG = """
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: v1.x
-networking: {ipFamily: dual}
+networking: {serviceSubnet: "10.120.0.0/16,fd00:10:96::/112"}
 nodes:
 - role: control-plane
   extraMounts: [{hostPath: tokens.csv, containerPath: /etc/kubernetes/auth/tokens.csv}]
@@ -90,10 +90,9 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     kubeconfig.parent.mkdir()
     kubeconfig.write_text(json.dumps(EXISTING_KUBECONFIG))
     try:
-        create = "create cluster --config - --wait 1m --image kindest/node:v1.29.2"
+        create = "create cluster --config - --wait 1m --image kindest/node:v1.31.2"
         code, out, err = user.kind(create, CONFIG % user.port)
         assert (code, out) == (0, ""), err
-        assert "1.29 cannot be emulated. The cluster runs 1.31, the nearest" in err
         yield user
     finally:
         assert user.kind("delete cluster -n v1.x") == (0, "", 'Deleting cluster "v1.x" ...\n')

@@ -18,10 +18,10 @@ MOUNTS = [ExtraMount(Path("/home/ann/policies"), Path("/etc/kubernetes/policies"
 def convert(*sections: str, component: str = "apiServer") -> tuple[dict[str, str], list[str]]:
     texts = (f"kind: ClusterConfiguration\n{component}: {each}" for each in sections)
     settings = kubeadm.settings([each for text in texts for each in kubeadm.merge_patch(text)])
-    warnings: list[str] = []
-    variables = components.environment(settings, MOUNTS, warnings.append)
+    problems: list[str] = []
+    variables = components.environment(settings, MOUNTS, problems.append)
     environment = {name.split("_", 2)[2]: value for name, value in variables.items()}
-    return environment, [text.partition("extraArgs.")[2] for text in warnings]
+    return environment, [text.partition("extraArgs.")[2] for text in problems]
 
 
 @pytest.mark.parametrize(
@@ -52,24 +52,23 @@ def test_files_are_found_through_volumes_and_mounts() -> None:
 """) == (
         {"AUDIT_POLICY_FILE": "/home/ann/policies/audit.yaml", "AUDIT_LOG_PATH": "logs/audit.log"},
         [
-            "audit-log-path is not in extraMounts: using the cluster's logs/audit.log",
-            "oidc-ca-file is ignored: /etc/ssl/absent.pem is not in the node's extraMounts",
+            "oidc-ca-file: /etc/ssl/absent.pem is not in the node's extraMounts",
         ],
     )
 
 
-def test_unknown_and_fixed_arguments_get_a_warning() -> None:
-    assert convert("{extraArgs: {profiling: false, client-ca-file: /a}}") == (
+def test_unknown_and_fixed_arguments_are_refused() -> None:
+    assert convert("{extraArgs: {event-ttl: 1m, profiling: false, client-ca-file: /a}}") == (
         {},
         [
-            "profiling is ignored: the cluster has no such setting",
-            "client-ca-file is ignored: the cluster sets it",
+            "event-ttl: the cluster has no such setting",
+            "client-ca-file: the cluster sets it",
         ],
     )
 
 
 @pytest.mark.parametrize(
-    ("component", "section", "expected", "warnings"),
+    ("component", "section", "expected", "problems"),
     [
         (
             "controllerManager",
@@ -84,15 +83,21 @@ def test_unknown_and_fixed_arguments_get_a_warning() -> None:
                 "CONCURRENT_SYNCS": "9",
             },
             [
-                "controllers: -nodeipam is ignored: the cluster has no such controller",
-                "concurrent-gc-syncs is ignored: it shares --concurrent-syncs with an earlier flag",
+                "controllers: -nodeipam: the cluster has no such controller",
             ],
+        ),
+        (
+            "apiServer",
+            "{extraArgs: {default-unreachable-toleration-seconds: 30,"
+            " default-not-ready-toleration-seconds: 30}}",
+            {"DEFAULT_TOLERATION_S": "30", "CONTROLLED_POD_TOLERATION_S": "30"},
+            [],
         ),
         (
             "apiServer",
             "{extraArgs: {default-unreachable-toleration-seconds: 30}}",
             {"DEFAULT_TOLERATION_S": "30", "CONTROLLED_POD_TOLERATION_S": "30"},
-            [],
+            [f"{' and '.join(components.TOLERATION_FLAGS)}: must have the same value"],
         ),
         (
             "scheduler",
@@ -104,14 +109,14 @@ def test_unknown_and_fixed_arguments_get_a_warning() -> None:
             "etcd",
             "{local: {extraArgs: {unsafe-no-fsync: 'True', data-dir: /tmp}}}",
             {"UNSAFE_NO_FSYNC": "True"},
-            ["data-dir is ignored: the cluster sets it"],
+            ["data-dir: the cluster sets it"],
         ),
     ],
 )
 def test_kubernetes_flags_become_ours(
-    component: str, section: str, expected: dict[str, str], warnings: list[str]
+    component: str, section: str, expected: dict[str, str], problems: list[str]
 ) -> None:
-    assert convert(section, component=component) == (expected, warnings)
+    assert convert(section, component=component) == (expected, problems)
 
 
 def test_no_flag_of_the_cluster_overrides_an_argument() -> None:

@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations.kind import config, create
+from pybernetes.operations.kind import config, create, unsupported
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
 
@@ -12,25 +12,25 @@ def parse(text: str) -> config.Cluster:
     return config.parse((HEAD + text).encode())
 
 
-def fields_of(cluster: config.Cluster) -> tuple[dict[str, Any], list[str]]:
-    """Return the fields of ClusterSpec, and the warnings without their prefix."""
-    warnings = list(config.warnings(cluster, is_privileged=True))
-    fields = create.spec_fields("a", cluster, warn=warnings.append, log=warnings.append)
-    return fields, [text.partition("ConfigPatches: ")[2] for text in warnings]
+def fields_of(cluster: config.Cluster) -> dict[str, Any]:
+    return create.spec_fields("a", cluster, image="", warn=print)
+
+
+def problems_of(cluster: config.Cluster) -> list[str]:
+    with pytest.raises(create.UnsupportedError) as caught:
+        fields_of(cluster)
+    return caught.value.problems
 
 
 def test_nodes_are_named_and_tainted_as_by_kind() -> None:
     cluster = parse("nodes: [{role: worker}, {}, {role: worker}]")
-    nodes = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
+    nodes = fields_of(cluster)["kind_nodes"]
     assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
         ("a-worker", [], False),
         ("a-control-plane", [config.CONTROL_PLANE_TAINT], True),
         ("a-worker2", [], False),
     ]
-    assert (
-        create.spec_fields("a", parse("nodes:"), warn=print, log=print)["kind_nodes"][0]["taints"]
-        == []
-    )
+    assert fields_of(parse("nodes:"))["kind_nodes"][0]["taints"] == []
 
 
 def test_a_patch_replaces_the_taints_of_its_nodes() -> None:
@@ -41,7 +41,7 @@ kubeadmConfigPatches:
 - "{kind: JoinConfiguration, nodeRegistration: {taints: [{key: a, value: b, effect: NoExecute}]}}"
 """)
     assert [config.taints(cluster, index) for index in (0, 1)] == [[], ["a=b:NoExecute"]]
-    assert list(config.warnings(cluster, is_privileged=True)) == []
+    assert list(unsupported.problems(cluster, is_privileged=True)) == []
 
 
 @pytest.mark.parametrize("name", ["A", "../a", "a-", "a" * 50])
@@ -51,7 +51,7 @@ def test_a_bad_name_is_refused(name: str) -> None:
         config.node_names(name, config.DEFAULT)
 
 
-def test_the_usual_ingress_config_is_supported_without_a_warning() -> None:
+def test_the_usual_ingress_config_is_supported() -> None:
     cluster = parse("""
 nodes:
 - labels: {ssd: true}
@@ -66,9 +66,7 @@ nodes:
         "ingress-ready": "true",
         "ssd": "true",
     }
-    (node,) = create.spec_fields("a", cluster, warn=print, log=print)["kind_nodes"]
-    assert node["port_mappings"] == [["127.0.0.1", 80, 80, "TCP"], ["127.0.0.1", 8443, 443, "TCP"]]
-    assert list(config.warnings(cluster, is_privileged=False)) == []
+    assert list(unsupported.problems(cluster, is_privileged=False)) == []
 
 
 def test_the_clusters_patches_label_the_nodes_of_their_kind() -> None:
@@ -84,13 +82,10 @@ kubeadmConfigPatches:
 """)
     assert config.labels(cluster, 0) == {"node-role.kubernetes.io/control-plane": "", "a": "1"}
     assert config.labels(cluster, 1) == {"b": "2"}
-    assert fields_of(cluster)[1] == [
-        "nodeRegistration.kubeletExtraArgs.v is ignored: the cluster has no such setting"
-    ]
 
 
 def test_json_patches_apply_after_merge_patches() -> None:
-    fields, warnings = fields_of(
+    fields = fields_of(
         parse("""
 kubeadmConfigPatches:
 - "{kind: ClusterConfiguration, apiServer: {certSANs: [a], extraArgs: {oidc-client-id: x}}}"
@@ -99,8 +94,7 @@ kubeadmConfigPatchesJSON6902:
     {op: add, path: /apiServer/certSANs/-, value: b},
     {op: remove, path: /apiServer/extraArgs/oidc-client-id},
     {op: add, path: /scheduler/extraArgs/-, value: {name: leader-elect, value: 'false'}},
-    {op: add, path: /networking/dnsDomain, value: k.test},
-    {op: add, path: /dns/imageTag, value: v1}]"}
+    {op: add, path: /networking/dnsDomain, value: k.test}]"}
 """)
     )
     assert (fields["tls_sans"], fields["cluster_domain"]) == ("a,b", "k.test")
@@ -108,16 +102,13 @@ kubeadmConfigPatchesJSON6902:
         "PYBERNETES_SCHEDULER_LEADER_ELECT": "false",
         "PYBERNETES_APISERVER_SERVICE_ACCOUNT_ISSUER": "https://kubernetes.default.svc.k.test",
     }
-    assert warnings == [
-        "add /dns/imageTag is ignored: it does not apply to the ClusterConfiguration"
-    ]
 
 
 def test_a_kubelet_has_the_control_planes_configuration_and_its_own_flags() -> None:
-    fields, warnings = fields_of(
+    fields = fields_of(
         parse("""
 nodes:
-- kubeadmConfigPatches: ["{kind: KubeletConfiguration, maxPods: 5, cgroupRoot: /a, port: 1}"]
+- kubeadmConfigPatches: ["{kind: KubeletConfiguration, maxPods: 5}"]
 - role: worker
   extraMounts: [{hostPath: /pods, containerPath: /static}]
   kubeadmConfigPatches:
@@ -127,8 +118,8 @@ nodes:
       name: second
       kubeletExtraArgs: {system-reserved: "cpu=1,memory=1Gi", eviction-hard: memory.available<5%,
         pod-max-pids: "9", seccomp-default: "true", allowed-unsafe-sysctls: "net.*,kernel.msg*",
-        register-with-taints: "a=b:NoSchedule", pod-manifest-path: /static, resolv-conf: /absent,
-        container-log-max-size: 1Mi, cluster-dns: 169.254.20.10, register-node: "false"}
+        register-with-taints: "a=b:NoSchedule", pod-manifest-path: /static,
+        container-log-max-size: 1Mi, cluster-dns: 169.254.20.10}
 """)
     )
     first, second = fields["kind_nodes"]
@@ -145,8 +136,6 @@ nodes:
         "containerLogMaxSize": "1Mi",
         "clusterDNS": ["169.254.20.10"],
     }
-    ignored = [text.split()[0].rpartition(".")[2] for text in warnings]
-    assert ignored == ["cgroupRoot", "port", "resolv-conf", "register-node"]
 
 
 @pytest.mark.parametrize(
@@ -171,16 +160,18 @@ def test_an_invalid_value_is_refused_before_anything_starts(patch: str, message:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("networking: {ipFamily: dual}", {"service_cidr_ipv6": "fd00:10:96::/112"}),
-        ("networking: {ipFamily: ipv6, serviceSubnet: 'fd00::/112'}", {}),
+        (
+            "networking: {podSubnet: 10.8.0.0/14, serviceSubnet: 10.96.0.0/12}",
+            {"pod_cidr": "10.8.0.0/16", "service_cidr": "10.96.0.0/16"},
+        ),
         (
             'kubeadmConfigPatches: ["{kind: ClusterConfiguration,'
-            " networking: {serviceSubnet: 'fd00::/112,10.9.0.0/16'}}\"]",
+            " networking: {serviceSubnet: '10.9.0.0/16,fd00::/112'}}\"]",
             {"service_cidr": "10.9.0.0/16", "service_cidr_ipv6": "fd00::/112"},
         ),
     ],
 )
-def test_a_dual_stack_config_has_an_ipv6_service_range(text: str, expected: dict[str, str]) -> None:
+def test_the_clusters_ranges_lie_in_the_configs(text: str, expected: dict[str, str]) -> None:
     assert config.subnets(parse(text).networking, is_privileged=True) == expected
 
 
@@ -193,42 +184,83 @@ containerdConfigPatches:
   mirrors."docker.io".endpoint = ["http://cache.test:5000", "https://other.test"]
   configs."own.test".tls.insecure_skip_verify = true
 """)
-    fields, (warning,) = fields_of(cluster)
+    fields = fields_of(cluster)
     assert fields["kind_nodes"][0]["registries"] == [
         ["docker.io=cache.test:5000", "docker.io=other.test"],
         ["cache.test:5000", "own.test"],
     ]
-    assert warning.startswith("plugins.cri.registry.config_path is ignored")
 
 
-def test_every_unsupported_setting_gets_a_warning() -> None:
+def test_harmless_settings_change_nothing() -> None:
     cluster = parse("""
-runtimeConfig: {api/alpha: "false"}
-kubeadmConfigPatches: ["{kind: KubeProxyConfiguration, mode: ipvs}"]
+runtimeConfig: {api/alpha: false, apps/v1: "true"}
+networking: {ipFamily: ipv4, disableDefaultCNI: false, kubeProxyMode: nftables, apiServerPort: -1}
+containerdConfigPatches: ['plugins.cri.containerd.snapshotter = "native"']
+kubeadmConfigPatches:
+- |
+  kind: ClusterConfiguration
+  imageRepository: mirror.test
+  etcd: {local: {dataDir: /tmp/etcd, extraArgs: {election-timeout: "5000"}}}
+  apiServer:
+    extraArgs: {v: "4", enable-aggregator-routing: "true", runtime-config: api/beta=false,
+      service-account-signing-key-file: /etc/kubernetes/pki/sa.key}
+  controllerManager: {extraArgs: {kube-api-qps: "100", profiling: "false"}}
+- "{kind: KubeProxyConfiguration, conntrack: {maxPerCore: 0}}"
+- "{kind: KubeletConfiguration, serializeImagePulls: false, cgroupDriver: systemd}"
+- "{kind: InitConfiguration, nodeRegistration: {kubeletExtraArgs: {fail-swap-on: 'false'}}}"
+""")
+    any_port = {"api_port": 0}
+    assert fields_of(cluster) | any_port == fields_of(config.DEFAULT) | any_port
+
+
+def test_one_error_names_every_unsupported_setting() -> None:
+    cluster = parse("""
+runtimeConfig: {api/alpha: "true"}
+kubeadmConfigPatches:
+- "{kind: KubeProxyConfiguration, mode: ipvs}"
+- "{kind: KubeletConfiguration, cgroupRoot: /a, resolvConf: /absent, failSwapOn: true}"
+- "{kind: ClusterConfiguration, apiServer: {extraArgs: {allow-privileged: false}}}"
+kubeadmConfigPatchesJSON6902: [{kind: ClusterConfiguration, patch: "[{op: remove, path: /a}]"}]
+containerdConfigPatches: ['plugins.cri.containerd.default_runtime_name = "runsc"']
 containerdConfigPatchesJSON6902: [a]
-networking: {ipFamily: dual, apiServerAddress: 0.0.0.0, podSubnet: 10.1.0.0/16,
-  serviceSubnet: 10.96.0.0/12, disableDefaultCNI: true, kubeProxyMode: ipvs, dnsSearch: []}
+networking: {ipFamily: dual, apiServerAddress: 0.0.0.0, podSubnet: 10.1.0.0/24,
+  serviceSubnet: 'fd00::/112,10.9.0.0/16', disableDefaultCNI: true, kubeProxyMode: none,
+  dnsSearch: []}
 nodes:
-- extraMounts: [{hostPath: /a, containerPath: /b}, {hostPath: /a, containerPath: /var/lib/etcd}]
+- extraMounts: [{hostPath: /a, containerPath: /b}, {hostPath: /a, containerPath: /etc/containerd}]
   extraPortMappings: [{containerPort: 1, protocol: SCTP}, {containerPort: 2, listenAddress: "::"}]
 - role: worker
-  kubeadmConfigPatches: ["{kind: ClusterConfiguration, apiServer: {extraArgs: {v: 2}}}"]
 """)
-    assert [text.split()[0] for text in config.warnings(cluster, is_privileged=True)] == [
+    assert [text.rpartition(": ")[0] for text in problems_of(cluster)] == [
         "runtimeConfig.api/alpha",
-        "kubeadmConfigPatches:",
-        "nodes[1].kubeadmConfigPatches:",
-        "containerdConfigPatchesJSON6902",
-        "networking.ipFamily",
-        "networking.apiServerAddress",
-        "networking.serviceSubnet",
-        "networking.disableDefaultCNI",
-        "networking.kubeProxyMode",
-        "networking.dnsSearch",
+        "kubeadmConfigPatches: remove /a",
+        "kubeadmConfigPatches: KubeProxyConfiguration.mode",
         "nodes[0].extraMounts[1]",
         "nodes[0].extraPortMappings[0]",
-        "nodes[0].extraPortMappings[1].listenAddress",
+        "nodes[0].extraPortMappings[1].listenAddress ::",
+        "containerdConfigPatches: plugins.cri.containerd.default_runtime_name",
+        "containerdConfigPatchesJSON6902",
+        "networking.ipFamily dual",
+        "networking.apiServerAddress 0.0.0.0",
+        "networking.disableDefaultCNI",
+        "networking.kubeProxyMode none",
+        "networking.dnsSearch",
+        "networking.podSubnet 10.1.0.0/24",
+        "networking.serviceSubnet fd00::/112",
+        "kubeadmConfigPatches: apiServer.extraArgs.allow-privileged",
+        "kubeadmConfigPatches: KubeletConfiguration.cgroupRoot",
+        "kubeadmConfigPatches: KubeletConfiguration.resolvConf",
+        "kubeadmConfigPatches: KubeletConfiguration.failSwapOn",
     ]
+
+
+def test_a_mount_among_the_node_images_files_may_serve_a_flag() -> None:
+    cluster = parse("""
+nodes: [{extraMounts: [{hostPath: /ca.pem, containerPath: /etc/ssl/certs/dex.pem}]}]
+kubeadmConfigPatches:
+- "{kind: ClusterConfiguration, apiServer: {extraArgs: {oidc-ca-file: /etc/ssl/certs/dex.pem}}}"
+""")
+    assert fields_of(cluster)["environment"] == {"PYBERNETES_APISERVER_OIDC_CA_FILE": "/ca.pem"}
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,9 @@
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core import mirrors, references
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.images import docker_login
@@ -26,7 +27,7 @@ def test_an_endpoints_path_is_the_api_root_as_in_containerd(endpoint, api_root) 
     registries = containerd.parse([f'{HEADER}mirrors."*".endpoint = ["{endpoint}"]'])
     (value,) = registries.mirrors
     assert mirrors.parse(value.removeprefix("*=")).api_root == api_root
-    assert registries.ignored == []
+    assert registries.unsupported == []
 
 
 def test_an_invalid_endpoint_is_named_without_its_password() -> None:
@@ -51,13 +52,12 @@ def test_logins_are_saved_in_a_private_file(tmp_path: Path) -> None:
     for image, user, password in (("m.test:5000/app", "jo", "secret"), ("app", "ann", "hub")):
         logins = saved.logins_for(references.parse(image))
         assert logins == (Login(user, password, is_of_node=True),)
-    (ignored,) = containerd.parse([patch]).ignored
-    assert ignored.endswith("configs.m.test:5000.auth.email")
+    assert containerd.parse([patch]).unsupported == []
     assert containerd.save_logins([HEADER], tmp_path) == {}
 
 
 @pytest.mark.parametrize(
-    ("runtime", "chosen", "settings", "warns"),
+    ("runtime", "chosen", "settings", "is_refused"),
     [
         ("auto", "docker", ["docker.io=m.test"], True),
         ("cri", "process", ["docker.io=m.test"], True),
@@ -66,7 +66,8 @@ def test_logins_are_saved_in_a_private_file(tmp_path: Path) -> None:
         ("docker", "docker", [], False),
     ],
 )
-def test_mirrors_get_a_warning_if_an_engine_pulls(tmp_path, runtime, chosen, settings, warns):
+def test_mirrors_are_refused_if_an_engine_pulls(tmp_path, runtime, chosen, settings, is_refused):
     spec = ClusterSpec(tmp_path, runtime=runtime, kind_nodes=[{"registries": [settings, []]}])
     record_runtime(spec.image_store, RuntimeChoice(chosen, ""))
-    assert bool(containerd.runtime_warnings(spec)) == warns
+    with pytest.raises(ClusterError, match="Remove mirrors") if is_refused else nullcontext():
+        containerd.check_runtime(spec)
