@@ -105,6 +105,7 @@ def _add_other_flags(add: Add) -> None:
         " store loses its quorum meanwhile"
     )
     add("--force", action="store_true", help=help)
+    add("--for-pytest", action="store_true", help=argparse.SUPPRESS)  # advice for tests' clusters
 
 
 def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) -> dict[str, Any]:
@@ -170,7 +171,7 @@ def _up(arguments: argparse.Namespace) -> int:
             note = "\nThe cluster is still starting; stop it with `pybernetes down`."
             print(hints.for_cluster(note, directory), file=sys.stderr)
         raise
-    _print_warnings(spec, old_spec, directory)
+    _print_warnings(spec, old_spec, directory, for_pytest=arguments.for_pytest)
     if spec.worker:
         print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
         return 0
@@ -204,13 +205,15 @@ def _start_cluster(arguments: argparse.Namespace, overrides: dict[str, Any]) -> 
     return start_copy(directory, name, overrides, arguments)
 
 
-def _print_warnings(spec: ClusterSpec, old_spec: ClusterSpec | None, directory: Path) -> None:
+def _print_warnings(
+    spec: ClusterSpec, old_spec: ClusterSpec | None, directory: Path, *, for_pytest: bool
+) -> None:
     """Tell the user what the cluster cannot do on this host, or with its new settings."""
     if old_spec and old_spec.images != "always" and spec.images == "always":
         from pybernetes.operations.start.host_programs import warn_about_missing_images
 
         warn_about_missing_images(spec, old_spec.images)
-    for note in (*new_defaults.take_notes(spec), *startup.notes(spec)):
+    for note in (*new_defaults.take_notes(spec), *startup.notes(spec, for_pytest=for_pytest)):
         print(pasting.with_program(hints.for_cluster(note, directory)))
     if spec.node_cpu or spec.node_memory:
         from pybernetes.operations.nodes import node_sizes

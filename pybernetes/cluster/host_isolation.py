@@ -11,7 +11,7 @@ import shutil
 from typing import Final
 
 from pybernetes.engine.host import restrictions
-from pybernetes.formats import subordinate_ids
+from pybernetes.engine.host.subordinate_ranges import subordinate_id_restriction
 from pybernetes.linux import apparmor, fib_rules, users
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.rootless_network import failure as recorded_network_failure
@@ -27,10 +27,6 @@ from pybernetes.services.nodeagent.cgroups import delegation
 from . import preflight, rootless, run_dir
 from .spec import ClusterSpec
 
-ID_FILES: Final = (users.SUBUID, users.SUBGID)
-FIRST_ID: Final = 100_000
-ID_COUNT: Final = 65_536
-"""The default start and size of a subordinate ID range, as useradd(8) assigns them."""
 LOGIND_TIMEOUT_S: Final = 2
 _LOGIN_CGROUP: Final = re.compile(r"/user\.slice/user-(?P<uid>\d+)\.slice/(?P<unit>session-|user@)")
 """Matches the cgroup of a login session, or of a user's systemd instance."""
@@ -118,44 +114,6 @@ def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     if spec.is_rootless_full and not network.has_agents:
         return Restriction("an older version started the pods, without real user IDs", RESTART)
     return None
-
-
-def subordinate_id_restriction() -> Restriction | None:
-    """Return why the programs of a rootless cluster's images cannot switch users."""
-    if (uid := os.geteuid()) == 0:
-        return None
-    for file in ID_FILES:
-        if not users.subordinate_ids(file, users.Ids(uid, os.getegid())):
-            return _invalid_range(file, uid) or _missing_range()
-    if not all(shutil.which(program) for program in ("newuidmap", "newgidmap")):
-        is_debian = shutil.which("apt-get") is not None
-        return Restriction(
-            "newuidmap is not installed, so images cannot switch users",
-            "sudo apt-get install uidmap" if is_debian else "install the package with newuidmap",
-        )
-    return None
-
-
-def _invalid_range(file: str, uid: int) -> Restriction | None:
-    text = users.read_subordinate_file(file)
-    ignored = subordinate_ids.first_ignored_line(text, users.names_of(uid))
-    if ignored is None:
-        return None
-    number, line = ignored
-    return Restriction(
-        f"line {number} of {file} is not valid ({line!a}), so images cannot switch users",
-        "change it to USER:FIRST:COUNT, without spaces or a carriage return",
-    )
-
-
-def _missing_range() -> Restriction:
-    texts = map(users.read_subordinate_file, ID_FILES)
-    first = max(FIRST_ID, *map(subordinate_ids.first_free_id, texts))
-    ids = f"{first}-{first + ID_COUNT - 1}"
-    return Restriction(
-        "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
-        f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$(id -un)"',
-    )
 
 
 def cgroup_restriction() -> Restriction | None:

@@ -23,9 +23,8 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     if owners is None:
         return None
     from pybernetes.engine.host import restrictions
+    from pybernetes.engine.host.subordinate_ranges import subordinate_id_restriction
     from pybernetes.linux import users
-
-    from .host_isolation import subordinate_id_restriction
 
     granted = users.subordinate_ids(users.SUBUID, users.Ids(os.geteuid(), os.getegid()))
     is_in_range = all(uid in granted for uid in owners - {os.geteuid()})

@@ -20,6 +20,9 @@ USE_IMAGES: Final = f"{RESTART} --images always"
 USE_POD_NETWORK: Final = f"{RESTART} --rootless-network isolated"
 USE_FULL: Final = f"{USE_IMAGES} --rootless-network isolated"
 """The fix for what needs both defaults, such as several user IDs in a rootless pod."""
+REFUSE_GAPS: Final = f"{RESTART} --accept-gap ''"
+NEW_CLUSTER: Final = "pybernetes up --name other"
+"""The fix for what an existing cluster cannot change."""
 FULL_PATH: Final = '"$(command -v pybernetes)"'
 """The `pybernetes` command as sudo needs it: sudo's PATH lacks the virtualenv."""
 WITHOUT_PRIVILEGES: Final = (
@@ -52,6 +55,21 @@ class Restriction(NamedTuple):
         """Return the restriction with a clause before its cause that says what does not work."""
         return self._replace(cause=f"{effect}, because {self.cause}")
 
+
+FIXES_IN_PYTEST: Final = {
+    RESTART: "",
+    NEW_CLUSTER: "",
+    USE_POD_NETWORK: "remove full=False from the marker, and --pyb-rootless-network",
+    USE_ROOT: "run pytest as root",
+    REFUSE_GAPS: "remove accept_gaps from the marker, and --pyb-accept-gap",
+}
+"""What replaces a fix in a test, whose cluster is deleted before anyone reads the fix."""
+
+# Settings.
+ON_HOST_NETWORK: Final = Restriction("pods share the host's network", USE_POD_NETWORK)
+HOST_PROGRAMS_OR_NETWORK: Final = Restriction(
+    "this cluster uses the host's programs or network", USE_FULL
+)
 
 # Namespaces.
 APPARMOR: Final = Restriction(
@@ -142,7 +160,7 @@ NO_SCOPE: Final = Restriction("this node was started without cgroups", RESTART)
 NEEDS_ROOT: Final = {
     "hostPID": Restriction("only root may mount the host's /proc", USE_ROOT),
     "hostUsers: false": Restriction("one user's IDs do not suffice for each pod", USE_ROOT),
-    "privileged": Restriction("this cluster uses the host's programs or network", USE_FULL),
+    "privileged": HOST_PROGRAMS_OR_NETWORK,
     "mountPropagation: Bidirectional": Restriction("only root may mount on the host", USE_ROOT),
 }
 

@@ -242,6 +242,7 @@ class Namespace[C: _Cluster]:
             diagnose=partial(self._diagnose, resource, name),
             describe_actual=goal.describe_actual,
             is_temporary=self.cluster.is_temporary,
+            ends_on_refusal=resource.namespaced and goal.description != "delete",
         )
         return _as_kind(kind, obj)
 

@@ -6,7 +6,7 @@ It parses what to wait for, watches the object, and explains a timeout.
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -19,6 +19,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from . import advice
 from .forms import invalid
+from .refusals import Refused, unless_refused
 
 EVENTS_SHOWN = 20
 EXPLAIN_S = 10.0
@@ -174,6 +175,46 @@ class TolerantPredicate:
             return False
 
 
+class _Watch:
+    """Follows one object."""
+
+    def __init__(
+        self, client: ObjectsClient, resource: Resource, name: str, namespace: str
+    ) -> None:
+        self._client = client
+        self._resource = resource
+        self._namespace = namespace
+        self._selector = f"metadata.name={name}"
+        self.current: Json | None = None
+        """The object's last known state; None while it does not exist."""
+
+    async def until(self, test: Predicate) -> Json:
+        """Return the object once the predicate holds; for a deleted object, its final state."""
+        final_state: Json = {}  # the object in the latest watch event, even if that was a deletion
+        while True:
+            items, list_version = await self._client.list_raw_at(
+                self._resource, self._namespace, field_selector=self._selector
+            )
+            self.current = items[0] if items else None
+            if test(self.current):
+                return self.current or final_state
+            events = self._client.watch_raw(
+                self._resource,
+                self._namespace,
+                resource_version=list_version,
+                field_selector=self._selector,
+            )
+            with suppress(errors.Gone):  # list again
+                async with aclosing(events):
+                    async for event in events:
+                        if event.type == "BOOKMARK":
+                            continue
+                        final_state = event.object
+                        self.current = None if event.type == "DELETED" else event.object
+                        if test(self.current):
+                            return event.object
+
+
 async def wait(
     client: ObjectsClient,
     resource: Resource,
@@ -186,42 +227,29 @@ async def wait(
     describe_actual: Callable[[Json], str] | None = None,
     *,
     is_temporary: bool = False,
+    ends_on_refusal: bool = False,
 ) -> Json:
     """Return the object once the predicate holds; for a deleted object, its final state.
 
     On a timeout, raises AssertionError with the result of `diagnose`, the object's last state and
     the namespace's Events. `test`, `description` and `describe_actual` are the fields of a `Goal`.
-    If the cluster `is_temporary`, the advice is about the test.
+    If the cluster `is_temporary`, the advice is about the test. With `ends_on_refusal`, a
+    refused pod in the namespace counts as a timeout; see `refusals.py`.
     """
     test = TolerantPredicate(test)
-    selector = f"metadata.name={name}"
-    current: Json | None = None  # None while the object does not exist
-    final_state: Json = {}  # the object in the latest watch event, even if that was a deletion
+    watch = _Watch(client, resource, name, namespace)
+    refusal = ""
     try:
         async with asyncio.timeout(timeout_s):
-            while True:
-                items, list_version = await client.list_raw_at(
-                    resource, namespace, field_selector=selector
-                )
-                current = items[0] if items else None
-                if test(current):
-                    return current or final_state
-                events = client.watch_raw(
-                    resource, namespace, resource_version=list_version, field_selector=selector
-                )
-                try:
-                    async with aclosing(events):
-                        async for event in events:
-                            if event.type == "BOOKMARK":
-                                continue
-                            final_state = event.object
-                            current = None if event.type == "DELETED" else event.object
-                            if test(current):
-                                return event.object
-                except errors.Gone:
-                    pass  # relist
+            if not ends_on_refusal:
+                return await watch.until(test)
+            pod_name = name if resource.plural == "pods" else ""
+            return await unless_refused(watch.until(test), client, namespace, pod_name)
+    except Refused as error:
+        refusal = str(error)
     except TimeoutError:
         pass  # explained below
+    current = watch.current
     async with asyncio.TaskGroup() as tasks:
         events_task = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
         diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
@@ -234,8 +262,9 @@ async def wait(
         details = [diagnosis, _describe_last(current)]
     else:
         details = [_describe_last(current), diagnosis]
+    ending_text = f", and {refusal}" if refusal else f" after {timeout_s:g} s{actual_state}"
     parts = (
-        f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",
+        f"{resource.kind} {name}{where}: not {description}{ending_text}",
         test.last_error,
         *details,
         f"Events in its namespace:\n{events_task.result()}",

@@ -28,6 +28,7 @@ from pybernetes.component.run import Service as RunningService
 from pybernetes.linux import activation
 from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
 from pybernetes.logs import get_logger
+from pybernetes.uninterrupted import in_thread
 
 from .boundaries import run_with_retries
 from .cgroups.pods import PodGroups, open_groups
@@ -43,6 +44,7 @@ from .host.machine import allocatable_of
 from .http.serve import Drain, serve
 from .node.credentials import Credentials, credentials_of, renew_certs
 from .node.evictions import Evictions
+from .node.gaps import find_gaps, gap_annotations
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
 from .node.image_gc import ImageGarbageCollector
@@ -131,6 +133,7 @@ async def start(
     _connect_faults(faults, pod_parts)
 
     await runtime.start(manager.on_change)
+    runtime.gaps = await in_thread(find_gaps, config, runtime)
     annotations = {**shared.credentials.annotations(), **await enforce_size(shared.groups, runtime)}
     server = RpcServer(config.listen, shared.credentials.serving)
     serve_progress(client.progress, server)
@@ -419,7 +422,11 @@ def _connect_heartbeat(
     actions.volumes.staging.on_use_changed = heartbeat.request_update
     heartbeat.on_node = refresh_tokens
     tokens.on_refreshed = heartbeat.request_update
-    heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
+    heartbeat.annotations = lambda: {
+        **annotations,
+        **gap_annotations(actions.runtime, gate.annotations()),
+        **tokens.annotations(),
+    }
     heartbeat.on_registered = manager.resync_static
     heartbeat.devices = devices.plugins.counts
     devices.plugins.on_capacity = heartbeat.request_update

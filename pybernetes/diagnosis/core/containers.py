@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import (
     ContainerStateTerminated,
     Event,
 )
+from pybernetes.contracts import gaps
 from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions
 
@@ -61,6 +62,13 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
             chain=(Ref.of(run.pod),),
             evidence=evidence,
             next_steps=next_steps,
+        )
+    if waiting and waiting.reason == gaps.WAITING_REASON:
+        return Cause(
+            reason=waiting.reason,
+            summary=f"{run.title} is refused by its node, which would ignore a part of its spec.",
+            chain=(Ref.of(run.pod),),
+            evidence=waiting.message.splitlines(),
         )
     if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
         return start_errors.explain(inquiry, run, waiting.reason, waiting.message)

@@ -10,6 +10,7 @@ from pybernetes.cluster.host_isolation import is_traced
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import rootless_network
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.host_restrictions import USE_POD_NETWORK
 
 from ..in_docker.container import DATA_DIR as CONTAINER_DATA_DIR
 from ..inspection import status
@@ -110,5 +111,5 @@ def _check_from_pod(
             fix = "check that this machine reaches the address, without an HTTP proxy"
         yield Check(action, ERROR, f"a pod cannot {ACTIONS[action]}: {error_text}", fix)
     if not has_dns:
-        fix = "" if spec.has_rootless_network else limits.ON_HOST_NETWORK.fix
+        fix = "" if spec.has_rootless_network else USE_POD_NETWORK
         yield Check("dns", WARNING, NO_DNS, fix)

@@ -1,6 +1,7 @@
 """What this host or an explicit setting keeps a cluster from doing as Kubernetes does.
 
-`up`, `pybernetes kind` and the pytest plugin name each such limit once, with its fix.
+`up`, `pybernetes kind` and the pytest plugin name each such limit once, with its fix. A gap
+(`contracts/gaps.py`) is not among them, because the cluster refuses what relies on it.
 """
 
 from collections.abc import Iterator
@@ -8,13 +9,13 @@ from typing import Final
 
 from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.machinery.host_restrictions import (
-    NO_BRIDGE_FILTER,
+    FIXES_IN_PYTEST,
+    NEW_CLUSTER,
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
+    ON_HOST_NETWORK,
     RESTART,
-    USE_POD_NETWORK,
     USE_ROOT,
     Restriction,
 )
@@ -27,44 +28,46 @@ EARLY_ACCEPT: Final = "connect() to a Service succeeds even if its pod refuses"
 EARLY_ACCEPT_ON_HOST: Final = (
     "connect() from the host to a Service succeeds even if its pod refuses"
 )
-NO_LIMITS: Final = "CPU and memory limits are not enforced"
-HOST_NETWORK_EFFECT: Final = (
-    "pods have no cluster DNS or NetworkPolicies, and other machines can reach their ports"
-)
-ON_HOST_NETWORK: Final = Restriction("pods share the host's network", USE_POD_NETWORK)
+NO_CPU_LIMITS: Final = "CPU limits are not enforced"
+NO_ISOLATION: Final = "pods have no isolation, CPU limits or size limit on /dev/shm"
+ONE_USER: Final = "a container can read the private files of its image's other users"
+HOST_NETWORK_EFFECT: Final = "pods have no cluster DNS, and other machines can reach their ports"
 
 
-def limits(spec: ClusterSpec) -> list[str]:
+def limits(spec: ClusterSpec, *, for_pytest: bool = False) -> list[str]:
     """Return one line for each limit of a running cluster."""
     if not spec.nodes or spec.runtime == "fake":  # no container runs
         return []
-    return [f"{PREFIX}{restriction}" for restriction in _restrictions(spec)]
+    restrictions = _restrictions(spec, to_restart=None if for_pytest else spec)
+    format_line = _format_for_pytest if for_pytest else str
+    return [PREFIX + format_line(restriction) for restriction in restrictions]
 
 
-def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
+def _format_for_pytest(restriction: Restriction) -> str:
+    fix = FIXES_IN_PYTEST.get(restriction.fix, restriction.fix)
+    return str(restriction._replace(fix=fix)) if fix else f"{restriction.cause}."
+
+
+def _restrictions(spec: ClusterSpec, to_restart: ClusterSpec | None) -> Iterator[Restriction]:
+    """Yield the limits. A fix that changes the host ends by restarting `to_restart`, if given."""
     # These modules work only on Linux.
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
 
     if not (spec.privileged or spec.has_rootless_network):
-        yield from _restrictions_on_host_network(spec)
+        yield from _restrictions_on_host_network(spec, to_restart)
         return
     if not spec.privileged and not spec.has_private_cluster_ips:
         cause = f"this cluster has the Service range {spec.service_cidr}, which cannot change"
-        new_cluster = Restriction(cause, "pybernetes up --name other")
-        yield new_cluster.with_effect("pods see loopback ClusterIPs")
+        yield Restriction(cause, NEW_CLUSTER).with_effect("pods see loopback ClusterIPs")
     if not spec.privileged and rootless_network.failure(spec.run):
-        lacks = "pods have no isolation, resource limits, NetworkPolicies or private pod IPs"
-        kept_volumes = "an image's VOLUME below a mount keeps its files"
-        effect = f"{lacks}, {SHARED_PORTS}, {kept_volumes}, and {EARLY_ACCEPT}"
-        yield _why_no_namespaces(spec).with_effect(effect)
+        effect = f"{NO_ISOLATION}, pod IPs are not private, {SHARED_PORTS}, and {EARLY_ACCEPT}"
+        yield _why_no_namespaces(spec, to_restart).with_effect(effect)
         return
     if no_cgroups := host_isolation.cgroup_restriction():
-        yield no_cgroups.with_effect(NO_LIMITS)
-    if spec.is_rootless_full and (no_user_ids := host_isolation.user_id_restriction(spec)):
-        yield no_user_ids.with_effect("pods have no real user IDs")
-    if not is_bridge_filtered():
-        yield NO_BRIDGE_FILTER.with_effect("NetworkPolicies are not enforced")
+        yield no_cgroups.with_effect(NO_CPU_LIMITS)
+    if spec.is_rootless_full and (no_user_ids := host_isolation.user_id_restriction(to_restart)):
+        yield no_user_ids.with_effect(ONE_USER)
     if early_accept := connect_restriction(spec):
         yield early_accept
     if not spec.has_node_networks:
@@ -74,19 +77,21 @@ def _restrictions(spec: ClusterSpec) -> Iterator[Restriction]:
         yield Restriction("the cluster is rootless", USE_ROOT).with_effect(EARLY_ACCEPT_ON_HOST)
 
 
-def _restrictions_on_host_network(spec: ClusterSpec) -> Iterator[Restriction]:
+def _restrictions_on_host_network(
+    spec: ClusterSpec, to_restart: ClusterSpec | None
+) -> Iterator[Restriction]:
     from pybernetes.cluster import host_isolation
 
     yield ON_HOST_NETWORK.with_effect(HOST_NETWORK_EFFECT)
     restriction: Restriction | None
     if forbidden := host_isolation.namespace_restriction():
-        restriction = host_isolation.with_restart(forbidden, spec)
+        restriction = host_isolation.with_restart(forbidden, to_restart)
     else:  # the cluster may have started before the host allowed namespaces
         restriction = host_isolation.restart_restriction(spec)
     if restriction:
-        yield restriction.with_effect("pods have no isolation or resource limits")
+        yield restriction.with_effect(NO_ISOLATION)
     elif no_cgroups := host_isolation.cgroup_restriction():
-        yield no_cgroups.with_effect(NO_LIMITS)
+        yield no_cgroups.with_effect(NO_CPU_LIMITS)
 
 
 def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
@@ -95,7 +100,7 @@ def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
 
     if spec.machine or spec.api_address != LOOPBACK:
         cause = "other machines can join this cluster"
-        return Restriction(cause, "pybernetes up --name other")
+        return Restriction(cause, NEW_CLUSTER)
     if spec.privileged and preflight.known_runtime(spec) != "process":
         cause = "only the process runtime gives each node a network"
         return Restriction(cause, "pybernetes up --runtime process --name other")
@@ -107,13 +112,13 @@ def _why_no_node_networks(spec: ClusterSpec) -> Restriction:
     return Restriction("an earlier version has started this cluster", RESTART)
 
 
-def _why_no_namespaces(spec: ClusterSpec) -> Restriction:
+def _why_no_namespaces(spec: ClusterSpec, to_restart: ClusterSpec | None) -> Restriction:
     """Return why a rootless cluster has failed to set up its pod network."""
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
 
     if forbidden := host_isolation.namespace_restriction():
-        return host_isolation.with_restart(forbidden, spec)
+        return host_isolation.with_restart(forbidden, to_restart)
     other_failure = Restriction(rootless_network.failure(spec.run), USE_ROOT)
     return host_isolation.restart_restriction(spec) or other_failure
 
@@ -125,7 +130,7 @@ def connect_restriction(spec: ClusterSpec) -> Restriction | None:
     if not (spec.privileged or spec.has_rootless_network):
         return ON_HOST_NETWORK.with_effect(EARLY_ACCEPT)
     if not spec.privileged and rootless_network.failure(spec.run):
-        return _why_no_namespaces(spec).with_effect(EARLY_ACCEPT)
+        return _why_no_namespaces(spec, to_restart=spec).with_effect(EARLY_ACCEPT)
     if (spec.data_dir / "proxy" / NO_RAW_SOCKETS_MARKER).exists():
         return NO_RAW_SOCKETS.with_effect(EARLY_ACCEPT)
     return None

@@ -9,7 +9,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.host_restrictions import RESTART, WITHOUT_PRIVILEGES, Restriction
 
 
-def notes(spec: ClusterSpec) -> Iterator[str]:
+def notes(spec: ClusterSpec, *, for_pytest: bool = False) -> Iterator[str]:
     """Yield notes and warnings about the host, for a cluster that has just started."""
     from pybernetes.cluster import host_network, subordinate_data
     from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
@@ -18,7 +18,7 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
     # Say which runtime was detected, unless the reason is simply that the host has no Docker.
     if choice and choice.reason != NO_ENGINE.cause:
         yield f"Runtime: {choice.runtime} ({choice.reason})"
-    yield from pod_notes(spec)
+    yield from pod_notes(spec, for_pytest=for_pytest)
     restrictions = [
         *host_network.firewall_restrictions(spec),
         *host_network.route_restrictions(spec),
@@ -32,13 +32,13 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
     yield from (f"Warning: {restriction}" for restriction in restrictions)
 
 
-def pod_notes(spec: ClusterSpec) -> list[str]:
+def pod_notes(spec: ClusterSpec, *, for_pytest: bool = False) -> list[str]:
     """Return what the pods of a running cluster lack on this host."""
     from . import limits
 
     # That pods cannot start at all matters more than their limits.
     warning = _start_warning(spec)
-    return [warning] if warning else limits.limits(spec)
+    return [warning] if warning else limits.limits(spec, for_pytest=for_pytest)
 
 
 def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:

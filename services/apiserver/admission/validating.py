@@ -14,6 +14,7 @@ from .certificates import (
 from .claim_status import ResourceClaimStatus
 from .declared_features import NodeDeclaredFeatureValidator
 from .device_admins import DeviceAdmins
+from .host_gaps import HostGaps
 from .limit_ranger import LimitRanger
 from .loopback_endpoints import LoopbackEndpoints
 from .namespace_lifecycle import ImmortalNamespaces
@@ -92,6 +93,7 @@ def validating_plugins(caches: Caches, clock: Clock, settings: Settings) -> Iter
     yield PersistentVolumeClaimResize(caches)
     yield RuntimeClass(caches)
     yield from _certificates(settings)
+    yield HostGaps(caches)
     yield from _networking(caches, settings)
     yield NodeDeclaredFeatureValidator(caches)
     yield PodResizeValidator(caches)

@@ -64,6 +64,7 @@ OFF: Final = frozenset(
 ALWAYS: Final = frozenset(
     {
         "DeviceAdminAccess",
+        "HostGaps",
         "LoopbackEndpoints",
         "PublishedPorts",
         "NetworkPolicyEnforcement",

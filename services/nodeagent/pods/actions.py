@@ -11,10 +11,13 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.contracts.dns_names import outside_dns_address
 from pybernetes.primitives.dataclass import dataclass
+from pybernetes.rules import gap_fields
 from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
@@ -42,6 +45,7 @@ from ..runtime.protocol import (
     SandboxConfig,
     StartError,
 )
+from ..runtime.refusals import refuse_gaps
 from ..volumes import files
 from ..volumes.pods import PodVolumes
 from . import hooks, host_names, placement, resolv_conf, termination
@@ -178,6 +182,8 @@ class PodActions:
 
         Kubernetes: `startContainer`.
         """
+        reliances = gap_fields.of_pod_spec(msgspec.to_builtins(pod.spec))
+        refuse_gaps(reliances, self.runtime.gaps, self.config)
         references = await self.references.read(pod, fresh=step.attempt == 0)
         if step.attempt == 0:
             pvs = references.persistent_volumes.values()

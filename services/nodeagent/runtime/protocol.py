@@ -23,6 +23,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Protocol
 
+from pybernetes.contracts.gaps import NodeGaps
 from pybernetes.engine.core.logins import Login
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.logs import LogLine as LogLine
@@ -214,6 +215,8 @@ class ContainerRuntime(Protocol):
     """Whether containers run in the agent's pod cgroups; False with the systemd cgroup driver."""
     owners: OwnerKeeping = REAL_OWNERS
     """How to set a volume file's user and group: with chown, or in an extended attribute."""
+    gaps: NodeGaps = NodeGaps()
+    """What the node refuses containers for. The agent sets it once the runtime has started."""
     folder: Path | None = None
     """The directory of images and writable layers; None if they are in the data directory."""
     image_folder: Path | None = None

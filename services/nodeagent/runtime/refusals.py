@@ -1,6 +1,9 @@
 """Errors for container settings that are forbidden or unsupported here, worded as the kubelet's."""
 
+from collections.abc import Iterable
 from pathlib import Path
+
+from pybernetes.contracts.gaps import WAITING_REASON, NodeGaps, Reliance
 
 from ..config import Config
 from ..core.pods.security import RUNTIME_DEFAULT, UNCONFINED, non_root_violation
@@ -19,6 +22,12 @@ def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str | N
     if message := non_root_violation(config.user, image_user):
         subject = f'(pod: "{pod.name}_{pod.namespace}({pod.uid})", container: {config.name})'
         raise StartError("CreateContainerConfigError", f"{message} {subject}")
+
+
+def refuse_gaps(reliances: Iterable[Reliance], gaps: NodeGaps, node: Config) -> None:
+    """Raise StartError if a container relies on a gap of its node."""
+    if message := gaps.refusal(reliances, node.node_name):
+        raise StartError(WAITING_REASON, message)
 
 
 def refuse_apparmor(config: ContainerConfig) -> None:

@@ -18,8 +18,8 @@ from . import images
 from .application import Application, Failure
 from .bugs import TOPICS
 from .entry import Entry
-from .session import Session
-from .verdicts import DOCKER, KUBERNETES, ROOTLESS, Outcome, Result, format_table
+from .session import ApiError, Session
+from .verdicts import DOCKER, KUBERNETES, ONE_USER, ROOT, TRACED, Outcome, Result, format_table
 
 REQUIREMENTS = (
     "root",
@@ -37,6 +37,7 @@ APPLICATIONS_MAX = 14
 EVENT_DELAY_S = 10
 """How long a cluster may take to record an event."""
 UNUSED_HOST_NUMBER = 250
+REFUSAL_MARK = "--accept-gap"
 CLIENT_POD = """
 kind: Pod
 metadata: {name: client}
@@ -53,7 +54,11 @@ def _create_side(cluster: str) -> Side:
         return Reference({"volumeStatsAggPeriod": "5s"})  # or an eviction takes two minutes
     if cluster == DOCKER:
         return OursOnDocker()
-    return Ours(is_rootless=cluster == ROOTLESS)
+    return Ours(
+        is_rootless=cluster != ROOT,
+        has_subordinate_ids=cluster != ONE_USER,
+        is_traced=cluster == TRACED,
+    )
 
 
 def _namespace(entry: Entry, *, is_fixed: bool) -> str:
@@ -114,9 +119,11 @@ class _Player:
                 with closing(app):
                     app.create(entry.manifests)
                     entry.check(app)
-            except Failure as failure:
-                return Outcome(failure=str(failure))
-            except Exception:  # reported as the verdict `error`
+            except Exception as error:
+                if isinstance(error, Failure | ApiError) and REFUSAL_MARK in str(error):
+                    return Outcome(refusal=str(error))
+                if isinstance(error, Failure):
+                    return Outcome(failure=str(error))
                 return Outcome(error=traceback.format_exc())
         return Outcome()
 

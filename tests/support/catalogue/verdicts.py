@@ -11,8 +11,13 @@ from .entry import Entry
 KUBERNETES = "kubernetes"
 ROOT = "root"
 ROOTLESS = "rootless"
+ONE_USER = "one-user"
+"""A rootless cluster without subordinate IDs."""
+TRACED = "traced"
 DOCKER = "docker"
-CLUSTERS = (KUBERNETES, ROOT, ROOTLESS, DOCKER)
+CLUSTERS = (KUBERNETES, ROOT, ROOTLESS, ONE_USER, TRACED, DOCKER)
+CLUSTERS_WITH_GAPS = (ONE_USER, TRACED)
+"""The only clusters that may refuse an entry."""
 COLUMN_WIDTH = 17
 
 
@@ -24,6 +29,8 @@ class Outcome:
     """Why the user's test failed; empty if it passed."""
     error: str = ""
     """Why the test could not be carried out."""
+    refusal: str = ""
+    """The message with which the cluster has refused the variant, for a gap of its host."""
     events: tuple[str, ...] = ()
     """The events with a reason of `contracts/forgiven.py`, each as `REASON: MESSAGE`."""
 
@@ -33,6 +40,8 @@ class Verdict(StrEnum):
 
     FOUND = "found"
     """The buggy application fails with its symptom, and the twin passes without an event."""
+    REFUSED = "refused"
+    """The cluster refuses one variant or both, and gives any other its verdict."""
     HIDDEN = "hidden"
     LIMITED = "named limit"
     """The verdict differs from Kubernetes', and `up` has named the cause."""
@@ -68,19 +77,25 @@ class Result:
             return Verdict.TWIN_FAILS
         if self.twin.events:
             return Verdict.FALSE_ALARM
+        if self.buggy.refusal:
+            return Verdict.REFUSED
         if not self.buggy.failure:
             return Verdict.HIDDEN
-        has_symptom = re.search(self.entry.symptom, self.buggy.failure, re.DOTALL)
-        return Verdict.FOUND if has_symptom else Verdict.OTHER_SYMPTOM
+        if not re.search(self.entry.symptom, self.buggy.failure, re.DOTALL):
+            return Verdict.OTHER_SYMPTOM
+        return Verdict.REFUSED if self.twin.refusal else Verdict.FOUND
 
     @property
     def is_accepted(self) -> bool:
+        if self.verdict == Verdict.REFUSED:
+            return self.cluster in CLUSTERS_WITH_GAPS
         return self.verdict in (Verdict.FOUND, Verdict.LIMITED)
 
     def describe(self) -> str:
         lines = [f"{self.entry.name} on {self.cluster}: {self.verdict}"]
         for variant, outcome in (("bug", self.buggy), ("twin", self.twin)):
-            lines.append(f"  {variant}: {outcome.error or outcome.failure or 'passes'}")
+            text = outcome.error or outcome.refusal or outcome.failure or "passes"
+            lines.append(f"  {variant}: {text}")
             lines += [f"    {event}" for event in outcome.events]
         return "\n".join(lines)
 

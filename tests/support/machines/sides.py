@@ -20,7 +20,7 @@ from subprocess import check_output
 from typing import Any
 
 from pybernetes.machinery import releases
-from tests.support.rootless_user import rootless_user
+from tests.support.rootless_user import NO_USER_NAMESPACES, rootless_user
 from tests.support.waiting import until
 
 from . import kind_network
@@ -74,18 +74,22 @@ class Side(ABC):
 class Ours(Side):
     """Pybernetes with these flags of `up`. It emulates the reference's release.
 
-    A rootless cluster belongs to a user with subordinate IDs. `bin` selects another installation.
-    `kubelet` has fields for the node's KubeletConfiguration.
+    `has_subordinate_ids` and `is_traced` describe the host of a rootless cluster. `bin` selects
+    another installation. `kubelet` has fields for the node's KubeletConfiguration.
     """
 
     def __init__(
         self,
         *flags: str,
         is_rootless: bool = False,
+        has_subordinate_ids: bool = True,
+        is_traced: bool = False,
         bin: Path | None = None,
         kubelet: Mapping[str, object] | None = None,
     ) -> None:
         self.is_rootless = is_rootless
+        self._has_subordinate_ids = has_subordinate_ids
+        self._is_traced = is_traced
         self._flags = flags
         self._bin = bin
         self._kubelet_fields = kubelet
@@ -101,8 +105,12 @@ class Ours(Side):
         if not self.is_rootless:
             return
         user = stack.enter_context(rootless_user())
+        if not self._has_subordinate_ids:
+            user.set_subordinate_ids(0)
         # The lab covers parts of /proc, which forbids a user to mount another.
         self._prefix = ("unshare", "--mount-proc", *user.prefix)
+        if self._is_traced:
+            self._prefix = (*self._prefix, *NO_USER_NAMESPACES)
         self.machine.data_dir = user.home / "data"
         self.machine.kubeconfig = self.machine.data_dir / "kubeconfig"
         stack.callback(self._purge)

@@ -5,9 +5,9 @@ import pytest
 from tests.support.catalogue import manifests
 from tests.support.catalogue.compare import ENTRIES
 from tests.support.catalogue.entry import Entry
-from tests.support.catalogue.verdicts import ROOT, Outcome, Result, Verdict
+from tests.support.catalogue.verdicts import ROOT, TRACED, Outcome, Result, Verdict
 
-ENTRY = Entry("deaf", "", lambda _: None, symptom="refused", limit="memory limits")
+ENTRY = Entry("deaf", "", lambda _: None, symptom="refused", limit="CPU limits")
 PASSES = Outcome()
 REFUSED = Outcome(failure="3 requests failed: refused")
 ALARMED = Outcome(events=("ConnectionsFailed: 3 connections have failed",))
@@ -42,9 +42,18 @@ def test_a_cluster_must_find_the_bug_and_pass_the_twin(buggy, twin, verdict):
     assert result.is_accepted == (verdict == Verdict.FOUND)
 
 
+def test_only_a_cluster_with_gaps_may_refuse_and_it_must_not_hide_the_bug():
+    gap = Outcome(refusal="fsGroup needs what node node-1 lacks")
+    assert Result(ENTRY, TRACED, gap, gap).is_accepted
+    assert Result(ENTRY, TRACED, gap, PASSES).is_accepted
+    assert Result(ENTRY, TRACED, REFUSED, gap).is_accepted
+    assert Result(ENTRY, TRACED, PASSES, gap).verdict == Verdict.HIDDEN
+    assert not Result(ENTRY, ROOT, gap, gap).is_accepted
+
+
 def test_a_limit_excuses_a_verdict_only_if_up_has_named_it():
     def verdict_after(notes):
         return Result(ENTRY, ROOT, PASSES, PASSES, notes).verdict
 
-    assert verdict_after("Not strict: CPU and memory limits are not enforced") == Verdict.LIMITED
-    assert verdict_after("Not strict: NetworkPolicies are not enforced") == Verdict.HIDDEN
+    assert verdict_after("Not strict: CPU limits are not enforced") == Verdict.LIMITED
+    assert verdict_after("Not strict: pods see loopback ClusterIPs") == Verdict.HIDDEN

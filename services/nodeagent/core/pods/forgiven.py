@@ -15,13 +15,18 @@ def unpulled_image(image: str) -> str:
     )
 
 
+def mount_above(path: str, mounted: Sequence[str]) -> str:
+    """Return the nearest mount point above a path; empty if there is none."""
+    parents = [target for target in mounted if path.startswith(f"{target.rstrip('/')}/")]
+    return max(parents, key=len, default="")
+
+
 def nested_image_volumes(declared: Sequence[str], mounted: Sequence[str]) -> Iterator[str]:
     """Describe each VOLUME of an image whose files are kept by a mount above it."""
     for path in declared:
-        parents = [target for target in mounted if path.startswith(f"{target.rstrip('/')}/")]
-        if parents:
+        if parent := mount_above(path, mounted):
             yield (
                 f"On Kubernetes, the files in {path} would be lost at each restart: the image"
                 f" declares that path as a VOLUME, which covers the volume at"
-                f" {max(parents, key=len)}. Mount the volume at {path}."
+                f" {parent}. Mount the volume at {path}."
             )

@@ -56,10 +56,12 @@ from ..protocol import (
     discard_event,
     remove_pods,
 )
+from ..refusals import refuse_gaps
 from ..sandbox_files import ETC
 from . import rootless
 from .exit_watcher import ExitWatcher
 from .files import PodFiles, SandboxRecord, with_limits
+from .gaps import reliances_of
 from .image_user import with_image_user
 from .images import LocalImages
 from .modes import mode_of, require_namespaces
@@ -267,6 +269,7 @@ class ProcessRuntime(ContainerRuntime):
         )
         if image:
             spec = await in_thread(with_image_user, spec, self.owners)
+            refuse_gaps(reliances_of(spec), self.gaps, self._node_config)
         if config.target:  # an ephemeral container joins its target's PID namespace
             target = self._require_running(uid, config.target).started()
             if target:

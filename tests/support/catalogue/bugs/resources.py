@@ -16,7 +16,6 @@ from ..entry import bug
           resources: {limits: {memory: 200Mi}}  # fix
     """,
     symptom="exit code 137",
-    limit="CPU and memory limits",
 )
 def heap_exceeds_the_memory_limit(app: Application) -> None:
     """The kernel kills the container."""
@@ -44,7 +43,7 @@ def heap_exceeds_the_memory_limit(app: Application) -> None:
           resources: {requests: {cpu: 500m}}  # fix
     """,
     symptom="missed the deadline",
-    limit="CPU and memory limits",
+    limit="CPU limits",
 )
 def cpu_limit_throttles_the_work(app: Application) -> None:
     """0.3 s of work takes 30 s, however idle the node is.
@@ -131,6 +130,7 @@ def replicas_share_a_host_port(app: Application) -> None:
           volumeMounts: [{name: shm, mountPath: /dev/shm}]  # fix
     """,
     symptom="No space left",
+    limit="size limit on /dev/shm",
 )
 def shared_memory_is_too_small(app: Application) -> None:
     """A container's /dev/shm has 64 MiB, which browsers and databases soon fill."""
