@@ -2,15 +2,22 @@
 
 import os
 import socket
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 from . import netlink
 from .netlink import IFINFOMSG, Netlink
-from .netlink_messages import attribute, attributes_in, number_in
+from .netlink_messages import attribute, attributes_in, number_attribute, number_in
 
 IFLA_IFALIAS: Final = 20
-IFLA_INFO_SLAVE_DATA: Final = 5
-IFLA_BRPORT_MODE: Final = 4
+IFLA_INET_CONF: Final = 1
+
+
+class Ipv4Setting(IntEnum):
+    """A sysctl in net.ipv4.conf.LINK. Source: linux/ip.h."""
+
+    FORWARDING = 1
+    ACCEPT_REDIRECTS = 4
 
 
 class Link(NamedTuple):
@@ -43,10 +50,13 @@ def set_alias(name: str, alias: str) -> None:
         _change(kernel, socket.if_nametoindex(name), attribute(IFLA_IFALIAS, os.fsencode(alias)))
 
 
-def enable_hairpin(kernel: Netlink, index: int) -> None:
-    """Let a bridge send a frame back through the port on which it arrived. Raises OSError."""
-    port_settings = attribute(IFLA_INFO_SLAVE_DATA, attribute(IFLA_BRPORT_MODE, b"\1"))
-    _change(kernel, index, attribute(netlink.IFLA_LINKINFO, port_settings))
+def set_ipv4_setting(kernel: Netlink, index: int, setting: Ipv4Setting, *, is_on: bool) -> None:
+    """Change a link's sysctl. Unlike /proc/sys, this works from another namespace.
+
+    Raises OSError.
+    """
+    settings = attribute(IFLA_INET_CONF, number_attribute(setting, int(is_on)))
+    _change(kernel, index, attribute(netlink.IFLA_AF_SPEC, attribute(socket.AF_INET, settings)))
 
 
 def _change(kernel: Netlink, index: int, attributes: bytes) -> None:

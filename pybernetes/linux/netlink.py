@@ -148,8 +148,12 @@ class Netlink:
     FileExistsError, PermissionError...
     """
 
-    def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+    def __init__(self, sock: socket.socket | None = None) -> None:
+        """Open a socket, or take over `sock`: a NETLINK_ROUTE socket of any namespace."""
+        if sock is None:
+            sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+        sock.setblocking(True)
+        self._socket = sock
 
     def __enter__(self) -> Self:
         return self

@@ -14,13 +14,13 @@ import struct
 from contextlib import aclosing
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network
-from pathlib import Path
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.networking_v1 import NetworkPolicy
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.contracts import policy_table
+from pybernetes.linux.bridge_filter import lacks_bridge_filter
 from pybernetes.linux.netlink_messages import (
     NLM_F_REQUEST,
     NLMSG_ERROR,
@@ -58,7 +58,6 @@ NFTABLES_UNAVAILABLE_ERRNOS: Final = (
     errno.EINVAL,
     errno.EPERM,
 )
-BR_NETFILTER_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 WAIT_S: Final = 10.0
 """How long to wait for the proxy before emitting a pod event and retrying with backoff."""
 POLL_INITIAL_S = 0.002
@@ -81,10 +80,9 @@ class PolicyGate:
 
         It is not cached, because the proxy may load br_netfilter after the agent has started.
         """
-        has_br_netfilter = BR_NETFILTER_SYSCTLS.exists()
         if self._why_never_enforced:
             return {policy_table.ANNOTATION: self._why_never_enforced}
-        if not has_br_netfilter:
+        if lacks_bridge_filter(has_node_networks=self._runtime.has_node_network):
             return {policy_table.ANNOTATION: str(NO_BRIDGE_FILTER)}
         return {policy_table.ANNOTATION: policy_table.ENFORCED}
 

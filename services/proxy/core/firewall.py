@@ -10,8 +10,10 @@ from typing import Final
 
 from . import nft
 
-CLUSTER_INTERFACES: Final = (b"lo\0", b"pyb")
-"""The names of cluster interfaces. Without a final NUL, "pyb" is a prefix: any of our bridges."""
+INTERFACE_PREFIX: Final = b"pyb"
+"""How the names of our bridges and VXLAN devices begin. A name without a final NUL is a prefix."""
+TUNNEL_PREFIX: Final = "pybvx"
+CLUSTER_INTERFACES: Final = (b"lo\0", INTERFACE_PREFIX)
 LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
 MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
@@ -22,6 +24,8 @@ values are real priorities or traffic control classes.
 """
 MUTED_PRIORITY: Final = 0x707962
 """The priority of a socket whose packets are dropped; see `relay/silences.py`."""
+SPARED_PRIORITY: Final = 0x707970
+"""The priority of a spared leg that has no client IP; see `faults/ruleset.py`."""
 RELEASED: Final = 0x7079
 """The urgent pointer of a SYN that the proxy has released; see `relay/handshakes.py`.
 
@@ -30,6 +34,7 @@ TCP ignores that field in a SYN. A client that forges it is merely accepted befo
 URGENT_POINTER_OFFSET: Final = 18
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """The priority of our NAT chains: ahead of Docker's, as the first to translate wins."""
+ICMP_REDIRECT: Final = b"\x05"
 ICMP_ECHO_REQUEST: Final = b"\x08"
 ICMP_PROTOCOL: Final = 1
 TCP_PROTOCOL: Final = 6
@@ -66,7 +71,7 @@ def tunnel_table(pods: IPv4Network) -> str:
 
 def tunnel_device(pods: IPv4Network) -> str:
     """Return the name of a cluster's VXLAN device."""
-    return f"pybvx{tunnel_id(pods):06x}"
+    return f"{TUNNEL_PREFIX}{tunnel_id(pods):06x}"
 
 
 def tunnel_id(pods: IPv4Network) -> int:
@@ -196,6 +201,7 @@ def nat(
         *nft.empty_table(table),
         *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, rules),
         *_invalid_packets_chain(table, from_pods),
+        *_no_redirects_chain(table, filter(None, (pods, nodes))),
         *relay_chain(table),
     ]
 
@@ -207,6 +213,18 @@ def _invalid_packets_chain(table: str, match: bytes) -> list[nft.Message]:
     """
     rule = match + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
     return nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [rule])
+
+
+def _no_redirects_chain(table: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
+    """Return the chain that keeps ICMP redirects from pods and nodes, where `ping` would show them.
+
+    The kernel sends them when it routes a node's packet back to the bridge. Only a sysctl for all
+    links could stop that.
+    """
+    is_redirect = nft.transport_bytes(0, length=1) + nft.compare(ICMP_REDIRECT)
+    match = nft.protocol(ICMP_PROTOCOL) + is_redirect + nft.destination()
+    rules = [match + nft.within(network) + nft.verdict(nft.DROP) for network in networks]
+    return nft.base_chain(table, "redirects", "filter", nft.OUTPUT, nft.PRIORITY_FILTER, rules)
 
 
 def conntrack_chain(table: str) -> list[nft.Message]:

@@ -74,7 +74,6 @@ AT_LEAST = 5
 HOST_TO_NETWORK = 1
 
 # Keys of `meta`.
-META_PROTOCOL = 1
 META_PRIORITY = 2
 META_IIFNAME = 6
 META_OIFNAME = 7
@@ -129,6 +128,7 @@ ELEMENT_ENDS_INTERVAL = 0x1
 LOOKUP_IS_NEGATED = 0x1
 
 ADDRESS_BYTES = 4
+DESTINATION_OFFSET = 16
 ELEMENTS_PER_MESSAGE = 1_000
 """A message's elements form one netlink attribute, whose length field has 16 bits."""
 
@@ -195,7 +195,7 @@ def empty_table(table: str) -> list[Message]:
 def base_chain(
     table: str, name: str, chain_type: str, hook: int, priority: int, rules: Iterable[bytes]
 ) -> list[Message]:
-    """Return the messages that create a `filter` or `nat` chain. It accepts by default."""
+    """Return the messages that create a `filter`, `nat` or `route` chain, which accepts."""
     chain: Attributes = {
         nfta.CHAIN_TABLE: table,
         nfta.CHAIN_NAME: name,
@@ -282,7 +282,7 @@ def source(register: int = REGISTER) -> bytes:
 
 def destination(register: int = REGISTER) -> bytes:
     """Load the destination address."""
-    return _payload(NETWORK_HEADER, offset=16, length=ADDRESS_BYTES, register=register)
+    return _payload(NETWORK_HEADER, DESTINATION_OFFSET, length=ADDRESS_BYTES, register=register)
 
 
 def source_port(register: int = REGISTER) -> bytes:
@@ -389,6 +389,17 @@ def reject(kind: int) -> bytes:
 def notrack() -> bytes:
     """Keep the packet out of connection tracking, and so out of NAT."""
     return expression("notrack", {})
+
+
+def overwrite_destination(address: IPv4Address) -> bytes:
+    """Change the destination of this packet only. Its checksums are not updated."""
+    operands: Attributes = {
+        nfta.PAYLOAD_SREG: REGISTER,
+        nfta.PAYLOAD_BASE: NETWORK_HEADER,
+        nfta.PAYLOAD_OFFSET: DESTINATION_OFFSET,
+        nfta.PAYLOAD_LEN: ADDRESS_BYTES,
+    }
+    return constant(address.packed) + expression("payload", operands)
 
 
 def snat() -> bytes:

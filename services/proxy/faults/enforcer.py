@@ -60,6 +60,8 @@ class Enforcer:
         self._network = parts.engine.network
         self._nftables = nftables
         self._table = table
+        self._trial_table = f"{table}-trial"
+        self._may_rewrite = self._accepts_rewriting()
         self._faults = NodeFaults()
         self._cuts: Cuts | None = None
         """What the table enforces; None if there is no table."""
@@ -75,17 +77,24 @@ class Enforcer:
 
     def refusal(self, faults: NodeFaults) -> str:
         """Return why the kernel rejects the table for these faults; else ""."""
-        trial = f"{self._table}-trial"
+        trial = self._trial_table
         try:
-            messages = ruleset.creation(trial, self._observe(faults))
-            self._nftables.commit([*messages, *nft.deletion(trial)], nft.BRIDGE)
+            messages = ruleset.creation(trial, self._observe(faults), may_rewrite=self._may_rewrite)
+            self._nftables.commit([*messages, *nft.deletion(trial)])
         except OSError as error:
             return (
-                f"the proxy cannot filter the pod bridge: {error.strerror}; this needs"
-                " CAP_NET_ADMIN, and a kernel with CONFIG_NF_TABLES_BRIDGE, as the common"
-                " distributions have"
+                f"the proxy cannot filter the pods' packets: {error.strerror}; this needs"
+                " CAP_NET_ADMIN, and a kernel with nf_tables"
             )
         return ""
+
+    def _accepts_rewriting(self) -> bool:
+        """Return whether rules may write to packets. Newer kernels forbid it in user namespaces."""
+        try:
+            self._nftables.commit(ruleset.rewriting_trial(self._trial_table))
+        except OSError:  # `refusal` and `enforce` report any other cause
+            return False
+        return True
 
     def enforce(self, faults: NodeFaults) -> None:
         """Make these faults real, and end all others. Raises OSError."""
@@ -99,7 +108,7 @@ class Enforcer:
             else:
                 self._review(is_forced=True)
         else:
-            self._nftables.remove(self._table, nft.BRIDGE)
+            self._nftables.remove(self._table)
             self._serve_routes({})
             self._release_relay()
         self._parts.engine.forget_connections(rebooted_ips)
@@ -151,7 +160,7 @@ class Enforcer:
         That table stays until the first routes change the landmarks.
         """
         is_starting = self._cuts is None and not self._parts.listeners.routes
-        return is_starting and self._nftables.has_table(self._table, nft.BRIDGE)
+        return is_starting and self._nftables.has_table(self._table)
 
     # -- routes
 
@@ -181,7 +190,7 @@ class Enforcer:
     async def _goes_missing(self, within_s: float) -> bool:
         try:
             async with asyncio.timeout(within_s):
-                await self._nftables.wait_until_missing(self._table, family=nft.BRIDGE)
+                await self._nftables.wait_until_missing(self._table)
         except TimeoutError:
             return False
         return True
@@ -238,10 +247,11 @@ class Enforcer:
 
     def _spare(self, legs: set[SparedLeg]) -> None:
         self._spared |= legs
-        self._nftables.commit(ruleset.sparing(self._table, legs), nft.BRIDGE)
+        self._nftables.commit(ruleset.sparing(self._table, legs))
 
     def _write_table(self, cuts: Cuts, spared: set[SparedLeg]) -> None:
-        self._nftables.commit(ruleset.creation(self._table, cuts, spared), nft.BRIDGE)
+        messages = ruleset.creation(self._table, cuts, spared, may_rewrite=self._may_rewrite)
+        self._nftables.commit(messages)
         self._spared = spared
 
     def _release_relay(self) -> None:

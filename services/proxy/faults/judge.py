@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 
 from pybernetes.contracts.node_faults import OUTSIDE
 from pybernetes.logs import get_logger
@@ -9,7 +10,7 @@ from pybernetes.logs import get_logger
 from ..core.compiler import Compiler
 from ..core.faults.cuts import NO_SIDE, Cuts
 from ..core.faults.ruleset import SparedLeg
-from ..core.firewall import MUTED_PRIORITY
+from ..core.firewall import MUTED_PRIORITY, SPARED_PRIORITY
 from ..core.table import Backend, Front
 
 log = get_logger("node-faults")
@@ -52,11 +53,15 @@ class CutsJudge:
         # Only a socket with a priority takes its client's IP; see `firewall/client_addresses.py`.
         # Muting overwrites the priority, so that either source is possible.
         priority = leg.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)
-        has_client_ip = priority not in (0, MUTED_PRIORITY)
+        has_client_ip = priority not in (0, MUTED_PRIORITY, SPARED_PRIORITY)
         source_ips = {client_ip} if has_client_ip else {client_ip, *cuts.landmarks.host_ips}
         backend_side = cuts.side_of(Front(*backend, front.protocol))
         cut_ips = [ip for ip in source_ips if cuts.is_cut(cuts.side_of_ip(ip), backend_side)]
         if cut_ips:
+            if priority == 0:
+                # Only a rootless cluster's legs on the host are refused, and they pass no table.
+                with suppress(PermissionError):
+                    leg.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SPARED_PRIORITY)
             try:
                 port = _bound_port(leg)
                 self._spare({SparedLeg(Front(ip, port, front.protocol), backend) for ip in cut_ips})

@@ -7,8 +7,8 @@ from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.component import fault_directory
-from pybernetes.contracts.node_faults import Kind, NodeFaults
-from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.contracts.node_faults import NodeFaults
+from pybernetes.linux.bridge_filter import lacks_bridge_filter
 from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
 from pybernetes.primitives.phrases import format_names
 
@@ -53,11 +53,10 @@ class Faults:
                 " packets cannot be dropped; run the cluster as root, or with"
                 " `--rootless-network isolated` on a host that allows user namespaces"
             )
-        is_isolating = any(fault.kind is Kind.ISOLATE for fault in faults.faults)
-        if is_isolating and not is_bridge_filtered():
+        if lacks_bridge_filter(has_node_networks=self._parts.config.node_networks is not None):
             return (
-                f"{NO_BRIDGE_FILTER.cause}, so Services would lose track of a client's node; run"
-                f" `{NO_BRIDGE_FILTER.fix}` and restart the cluster, or stop or pause the node"
+                f"{NO_BRIDGE_FILTER.cause}, so the packets between pods cannot be dropped; run"
+                f" `{NO_BRIDGE_FILTER.fix}` and restart the cluster"
             )
         return self._load_enforcer(self._nftables).refusal(faults)
 
@@ -70,6 +69,8 @@ class Faults:
             raise OSError("the proxy is being upgraded; try again")
         if faults.networks or self._enforcer is not None or self._has_table(nftables):
             self._load_enforcer(nftables).enforce(faults)
+        if self._has_table(nftables, nft.BRIDGE):  # from 0.6.0, if it was upgraded during a fault
+            nftables.remove(self._table, nft.BRIDGE)
 
     async def run(self) -> None:
         """Keep the faults in force. Cancelling this leaves them to the next proxy."""
@@ -104,13 +105,17 @@ class Faults:
             self._has_enforcer.set()
         return self._enforcer
 
-    def _has_table(self, nftables: Nftables) -> bool:
+    def _has_table(self, nftables: Nftables, family: int = nft.IPV4) -> bool:
         with suppress(OSError):  # without nftables, or permission to use it, no table was created
-            return nftables.has_table(self._table, nft.BRIDGE)
+            return nftables.has_table(self._table, family)
         return False
 
 
 def remove(config: Config) -> None:
     """Delete the faults' nftables table on the host. Raises OSError."""
     if has_host_bridge(config):
-        Nftables().remove(fault_table(IPv4Network(config.cluster_cidr)), nft.BRIDGE)
+        table = fault_table(IPv4Network(config.cluster_cidr))
+        nftables = Nftables()
+        nftables.remove(table)
+        if nftables.has_table(table, nft.BRIDGE):  # from 0.6.0
+            nftables.remove(table, nft.BRIDGE)

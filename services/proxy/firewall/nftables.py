@@ -116,10 +116,10 @@ class Nftables:
             if error.errno not in NO_NFTABLES_ERRNOS:
                 raise
 
-    async def wait_until_missing(self, *tables: str, family: int = nft.IPV4) -> None:
+    async def wait_until_missing(self, *tables: str) -> None:
         """Return once one of these tables does not exist, as after `nft flush ruleset`."""
         with self.notifications() as events:
-            while all(self.has_table(table, family) for table in tables):
+            while all(self.has_table(table) for table in tables):
                 await _wait_for_notification(events, lambda kind, _: kind == nft.DELETE_TABLE)
 
     @contextmanager

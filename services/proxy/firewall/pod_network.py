@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.linux import close_wait
-from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, is_bridge_filtered
+from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, lacks_bridge_filter
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
@@ -53,7 +53,9 @@ class Firewall:
 
     async def run(self) -> None:
         """Install the rules, and restore them when they are deleted, until cancelled."""
-        if has_host_bridge(self._config) or (self._config.rootless_network and os.geteuid() == 0):
+        is_root = os.geteuid() == 0
+        may_load = has_host_bridge(self._config) or (self._config.rootless_network and is_root)
+        if may_load and self._lacks_bridge_filter():
             await asyncio.to_thread(_load_bridge_filter)
         async with asyncio.TaskGroup() as tasks:
             if protected_networks(self._config):
@@ -102,6 +104,9 @@ class Firewall:
             self._report([])  # deletes the saved report
             self._host_firewall.remove()
 
+    def _lacks_bridge_filter(self) -> bool:
+        return lacks_bridge_filter(has_node_networks=self._config.node_networks is not None)
+
     def _service_networks(self) -> list[IPv4Network]:
         """Return all networks whose addresses are local because Services may have them."""
         networks = cluster_networks(self._config)
@@ -122,7 +127,7 @@ class Firewall:
         exempt = [*self._no_masquerade, networks.services]
         if networks.load_balancers:
             exempt.append(networks.load_balancers)
-        messages = own_tables.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+        messages = own_tables.nat(self._pods, exempt, keeps_clients=not self._lacks_bridge_filter())
         table = own_tables.nat_table(self._pods)
         return messages + own_tables.no_ping_chain(table, networks.services)
 
@@ -214,8 +219,6 @@ async def _maintain_sysctls() -> None:
 
 def _load_bridge_filter() -> None:
     """Load br_netfilter, with filtering off by default: only our bridges enable it."""
-    if is_bridge_filtered():
-        return
     try:
         modprobe("br_netfilter")
         for setting in BRIDGE_SYSCTLS.glob("bridge-nf-call-*"):

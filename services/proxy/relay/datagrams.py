@@ -158,7 +158,7 @@ class Datagrams:
                 continue
             try:
                 flow.backend_sock.send(data)
-            except BlockingIOError:
+            except BlockingIOError, PermissionError:  # the latter if a firewall has dropped it
                 continue
             except OSError:
                 self._on_refused(flow)
@@ -257,5 +257,7 @@ class Datagrams:
     def _close_flow(self, flow: _Flow) -> None:
         del self._flows[flow.front, flow.client]
         self._loop.remove_reader(flow.backend_sock)
+        if self._conntrack is not None:  # another program may get the socket's port
+            self._conntrack.forget_flow(flow.backend_sock)
         flow.backend_sock.close()
         self._load.closed(flow.backend)

@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.contracts.dns_names import outside_dns_address
-from pybernetes.linux.bridge_filter import is_bridge_filtered
+from pybernetes.linux.bridge_filter import lacks_bridge_filter
 from pybernetes.linux.high_ports import on_loopback
 from pybernetes.linux.rootless_network import (
     NODE_HOST_NUMBER,
@@ -112,8 +112,8 @@ class BothNetworks(Network):
             engine.open_transparent(engine.listen(place), balancer_of, place)
             self.nftables.commit(_dnat_table(self._rootless, dns))
             self.nftables.commit(firewall.no_ping_chain(TABLE, self._rootless.services))
-            # With br_netfilter, a NAT rule can give relayed connections their client's source IP.
-            if is_bridge_filtered():
+            # A NAT rule gives relayed connections their client's IP, if it sees the replies.
+            if not lacks_bridge_filter(has_node_networks=config.node_networks is not None):
                 self.nftables.commit(
                     firewall.nat(
                         self._rootless.pods, (), keeps_clients=True, nodes=self._rootless.nodes

@@ -15,11 +15,11 @@ from pybernetes.cli.why.connection import Query, explain
 from pybernetes.client.connect import connect
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.contracts import policy_table
-from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.node_networks import socket_inside
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.operations.faults import service_faults
 from pybernetes.testbed import accounts
+from tests.support.bridge_filter import turn_off_bridge_filter
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app
 from tests.support.own_network import own_network
@@ -145,8 +145,7 @@ def world(tmp_path_factory):
     with own_network():
         run("ip", "link", "set", "lo", "up")
         with running(LocalCluster(tmp_path_factory.mktemp("policy") / "cluster")) as cluster:
-            if not is_bridge_filtered():
-                pytest.skip("the kernel has no br_netfilter")
+            turn_off_bridge_filter(cluster.spec, is_in_own_network=True)
             provide_python_image(cluster)
             test_world = World(cluster)
             ports = [{"port": 80, "nodePort": NODE_PORT}]

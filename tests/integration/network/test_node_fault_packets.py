@@ -17,6 +17,7 @@ from pybernetes.operations.faults import service_faults
 from pybernetes.services.proxy.core.firewall import fault_table
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.testing.ports import free_port
+from tests.support.bridge_filter import in_bridge_namespace, turn_off_bridge_filter
 from tests.support.fault_lab import CONNECT_ONLY, IMAGE, NODES, PATIENCE_S, TCP, Lab
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, run
@@ -72,6 +73,7 @@ def cluster(request, pyb_factory, tmp_path_factory):
         (owner.home / "image.tar").write_bytes(archive(IMAGE, busybox()))
         owner.run("load", owner.home / "image.tar")
         spec = load(owner.home / "data")
+        turn_off_bridge_filter(spec)
         pyb = stack.enter_context(pyb_factory.existing(spec.kubeconfig)).namespace()
         yield Lab(spec, pyb, owner.run)
         log = (spec.logs / "proxy.log").read_text().splitlines()
@@ -183,17 +185,17 @@ def assert_enforced(lab, ways, faults):
 
 
 def nft(lab, *arguments):
-    """Run nft in the network namespace of the bridge."""
-    holder = run_dir.pid_of(lab.spec.run, "network")
-    return run(*(["nsenter", f"--net=/proc/{holder}/ns/net"] if holder else []), "nft", *arguments)
+    return in_bridge_namespace(lab.spec, "nft", *arguments)
 
 
 def fault_tables(lab):
-    tables = [line.split()[-1] for line in nft(lab, "list", "tables", "bridge").splitlines()]
+    """Return the family and the name of each of the cluster's fault tables."""
+    tables = [tuple(line.split()[1:]) for line in nft(lab, "list", "tables").splitlines()]
     if run_dir.pid_of(lab.spec.run, "network"):
-        return tables
+        return [(family, name) for family, name in tables if "-faults-" in name]
     # The host also has the tables of other tests' clusters.
-    return [table for table in tables if table == fault_table(IPv4Network(lab.spec.pod_cidr))]
+    own_name = fault_table(IPv4Network(lab.spec.pod_cidr))
+    return [(family, name) for family, name in tables if name == own_name]
 
 
 def ready_endpoints(lab, service):
@@ -284,11 +286,13 @@ def test_a_fault_outlasts_the_proxy_and_a_flush_of_its_table(lab):
     until(lambda: saved_ready_services(lab).issuperset(NODES))
     faults = lab.record(*FAULTS["isolate a zone"])
     (table,) = fault_tables(lab)
+    family, _ = table
+    assert family == "ip"  # WSL 2 lacks the family `bridge`
     service_faults.kill(lab.spec, "proxy")
     assert fault_tables(lab) == [table]
     lab.run("up")  # waits until the proxy is ready
     assert_enforced(lab, ways, faults)
-    nft(lab, "delete", "table", "bridge", table)
+    nft(lab, "delete", "table", *table)
     until(lambda: fault_tables(lab), [table])
     assert_enforced(lab, ways, faults)
 
@@ -323,6 +327,16 @@ def test_a_proxy_removes_the_table_of_a_fault_that_has_ended_without_it(lab):
     fault_directory.write(lab.spec.faults, NodeFaults())
     service_faults.kill(lab.spec, "proxy")
     until(lambda: fault_tables(lab), [])
+    lab.run("up")
+
+
+def test_a_proxy_replaces_the_bridge_table_of_an_earlier_release(lab):
+    lab.record(*FAULTS["pause node-2"])
+    (table,) = fault_tables(lab)
+    _, name = table
+    nft(lab, "add", "table", "bridge", name)
+    service_faults.kill(lab.spec, "proxy")
+    until(lambda: fault_tables(lab), [table])
     lab.run("up")
 
 

@@ -34,25 +34,28 @@ async def refusal(directory, kind, networks):
 
 
 @pytest.mark.parametrize(
-    ("service_cidr", "for_stop", "for_isolate"),
+    ("service_cidr", "has_node_networks", "missing"),
     [
-        ("10.96.0.0/16", "CAP_NET_ADMIN", "modprobe br_netfilter"),
-        ("127.96.0.0/16", "--rootless-network isolated", "--rootless-network isolated"),
+        ("10.96.0.0/16", True, "CAP_NET_ADMIN"),
+        ("10.96.0.0/16", False, "modprobe br_netfilter"),
+        ("127.96.0.0/16", False, "--rootless-network isolated"),
     ],
-    ids=["host bridge", "no pod network"],
+    ids=["node networks", "host bridge", "no pod network"],
 )
-async def test_a_refusal_says_what_is_missing(tmp_path, service_cidr, for_stop, for_isolate):
+async def test_a_refusal_says_what_is_missing(tmp_path, service_cidr, has_node_networks, missing):
+    node_networks = (f"--node-networks={tmp_path / 'networks'}", "--gateway-ip=10.244.0.1")
     proxy = await asyncio.create_subprocess_exec(
         *RESTRICTED,
         *(sys.executable, "-m", "pybernetes.services.proxy"),
         f"--listen=0.0.0.0:{free_port()}",
         f"--service-cidr={service_cidr}",
         f"--node-faults={tmp_path}",
+        *(node_networks if has_node_networks else ()),
     )
     try:
         await eventually(fault_directory.socket_of(tmp_path, fault_directory.PROXY).exists)
-        assert for_stop in await refusal(tmp_path, Kind.STOP, REAL_NODE)
-        assert for_isolate in await refusal(tmp_path, Kind.ISOLATE, REAL_NODE)
+        assert missing in await refusal(tmp_path, Kind.STOP, REAL_NODE)
+        assert missing in await refusal(tmp_path, Kind.ISOLATE, REAL_NODE)
         assert await refusal(tmp_path, Kind.STOP, networks={}) == "\n"  # a simulated node
     finally:
         proxy.kill()

@@ -7,11 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from ipaddress import IPv4Address, IPv4Network
 from itertools import product
+from pathlib import Path
 
 import pytest
 
 from pybernetes.contracts.node_faults import CONTROL_PLANE, OUTSIDE, Fault, Kind, NodeFaults
-from pybernetes.services.proxy.core import nft
+from pybernetes.services.proxy.core import firewall, nft
 from pybernetes.services.proxy.core.faults import ruleset
 from pybernetes.services.proxy.core.faults.cuts import NO_SIDE, Cuts, find_landmarks
 from pybernetes.services.proxy.core.faults.ruleset import SparedLeg
@@ -29,8 +30,9 @@ HOST_IP = "10.244.0.1"
 IPV4 = 0x0800
 ETH_P_ALL = 3
 MAC = b"\2\0\0\0\0\1"
-LAST_FRAME = b"\xff" * 6 + MAC + b"\x88\xb5" + bytes(46)
-"""Has an experimental EtherType, which passes like ARP."""
+HOST_MAC = b"\2\0\0\0\0\2"
+FROM_ADDRESSES = slice(26, None)
+"""The part of a frame that a router leaves as it is."""
 
 API = Front(HOST_IP, 6443)
 AGENT = Front(HOST_IP, 10250)
@@ -59,28 +61,47 @@ SIDES = PODS | {
 }
 
 
-class Bridge:
-    """A bridge with a pod's port and another one."""
+class Host:
+    """Routes each packet from the pods' link to another link, and the reverse."""
 
     def __init__(self, stack):
-        run("ip", "link", "add", "br0", "up", "type", "bridge", "ageing_time", "0")
+        for name, value in {"forwarding": "1", "rp_filter": "0"}.items():
+            for links in ("all", "default"):
+                Path("/proc/sys/net/ipv4/conf", links, name).write_text(value)
+        run("ip", "link", "set", "lo", "up")
         self.ends = []
-        for port in ("pybpod", "other"):
-            run(
-                "ip", "link", "add", port, "up", "master", "br0", "type", "veth", "peer", f"x{port}"
-            )
-            run("ip", "link", "set", f"x{port}", "up")
+        for link in ("pybpods", "other"):
+            settings = ("up", "arp", "off", "address", HOST_MAC.hex(":"))
+            run("ip", "link", "add", link, *settings, "type", "veth", "peer", f"x{link}")
+            run("ip", "link", "set", f"x{link}", "up")
             end = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
-            end.bind((f"x{port}", ETH_P_ALL))
+            end.bind((f"x{link}", ETH_P_ALL))
             end.settimeout(60)
             self.ends.append(stack.enter_context(end))
+        run("ip", "route", "add", "default", "dev", "pybpods")
+        run("ip", "route", "add", "default", "dev", "other", "table", "1")
+        run("ip", "rule", "add", "iif", "pybpods", "lookup", "1")
 
     def passes(self, source, destination, *, is_from_pod):
-        sender, receiver = self.ends if is_from_pod else reversed(self.ends)
+        sender, _ = self.ends if is_from_pod else reversed(self.ends)
         frame = frame_of(source, destination)
         sender.send(frame)
-        sender.send(LAST_FRAME)
-        return frame in list(iter(lambda: receiver.recv(2048), LAST_FRAME))
+        return frame[FROM_ADDRESSES] in self.arrived(is_from_pod=is_from_pod)
+
+    def arrived(self, *, is_from_pod):
+        """Return the packets that have passed since the last call."""
+        sender, receiver = self.ends if is_from_pod else reversed(self.ends)
+        last = frame_of(Front("192.0.2.1", 1), Front("192.0.2.2", 1))
+        sender.send(last)
+        return list(iter(lambda: receiver.recv(2048)[FROM_ADDRESSES], last[FROM_ADDRESSES]))
+
+    def sends(self, source, destination, *, priority=0):
+        """Return whether a datagram of a local socket reaches the pods."""
+        with socket.socket(type=socket.SOCK_DGRAM) as sock:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
+            sock.bind((source.address, source.port))
+            sock.sendto(b"hello", (destination.address, destination.port))
+        return any(packet.endswith(b"hello") for packet in self.arrived(is_from_pod=False))
 
 
 def frame_of(source, destination):
@@ -90,17 +111,13 @@ def frame_of(source, destination):
     total = sum(struct.unpack(">9H", header + addresses))
     checksum = (0xFFFF - total % 0xFFFF).to_bytes(2)
     transport = struct.pack(">HH24x", source.port, destination.port)
-    return b"\2\0\0\0\0\2" + MAC + IPV4.to_bytes(2) + header + checksum + addresses + transport
+    return HOST_MAC + MAC + IPV4.to_bytes(2) + header + checksum + addresses + transport
 
 
 @pytest.fixture
-def bridge():
+def host():
     with own_network(), ExitStack() as stack:
-        try:
-            Nftables().commit(nft.deletion(TABLE), nft.BRIDGE)
-        except OSError as error:
-            pytest.skip(f"the kernel has no nftables for bridges: {error}")
-        yield Bridge(stack)
+        yield Host(stack)
 
 
 def cuts_of(faults):
@@ -119,15 +136,15 @@ def cuts_of(faults):
     return Cuts(recorded, landmarks)
 
 
-def assert_enforces(bridge, faults):
+def assert_enforces(host, faults):
     cuts = cuts_of(faults)
-    Nftables().commit(ruleset.creation(TABLE, cuts), nft.BRIDGE)
+    Nftables().commit(ruleset.creation(TABLE, cuts))
     for (pod, node), (other, side) in product(PODS.items(), SIDES.items()):
         pod_end = pod._replace(protocol=other.protocol)
         is_cut = cuts.faults.is_cut(node, node if side == NO_SIDE else side)
         observed = {
-            "sent": bridge.passes(pod_end, other, is_from_pod=True),
-            "received": bridge.passes(other, pod_end, is_from_pod=False),
+            "sent": host.passes(pod_end, other, is_from_pod=True),
+            "received": host.passes(other, pod_end, is_from_pod=False),
             "relay": not cuts.is_cut(cuts.side_of(pod_end), cuts.side_of(other)),
         }
         assert observed == dict.fromkeys(observed, not is_cut), (faults, node, other)
@@ -143,31 +160,31 @@ def random_fault(rng):
     return Fault(kind, frozenset(names[:count]), frozenset(peers))
 
 
-def test_packets_pass_unless_their_sides_are_cut(bridge):
+def test_packets_pass_unless_their_sides_are_cut(host):
     for seed in range(40):
         rng = random.Random(seed)
-        assert_enforces(bridge, [random_fault(rng) for _ in range(rng.randint(1, 3))])
+        assert_enforces(host, [random_fault(rng) for _ in range(rng.randint(1, 3))])
 
 
-def test_200_nodes_fit_the_send_buffer_of_an_ordinary_user(bridge):
+def test_200_nodes_fit_the_send_buffer_of_an_ordinary_user(host):
     nodes = [f"node-{number}" for number in range(1, 201)]
     as_zone = [Fault(Kind.ISOLATE, frozenset(nodes[1::2]), frozenset(nodes[::2]))]
     one_by_one = [Fault(Kind.ISOLATE, frozenset([node])) for node in nodes]
     for faults in (as_zone, one_by_one):
-        assert_enforces(bridge, faults)
+        assert_enforces(host, faults)
         messages = ruleset.creation(TABLE, cuts_of(faults))
         assert sum(len(nft.encode(content)) for _, _, content in messages) < 200_000
 
 
-def test_only_spared_legs_and_the_hosts_calls_to_an_agent_pass_a_fault(bridge):
+def test_only_spared_legs_and_the_hosts_calls_to_an_agent_pass_a_fault(host):
     cuts = cuts_of([Fault(Kind.ISOLATE, frozenset(["node-2"]))])
     agent = Front("10.244.1.1", 10250)
     cuts = Cuts(cuts.faults, cuts.landmarks._replace(agents=frozenset([agent])))
     pod = Front("10.244.1.5", 80)
     first, second, third = (Front(HOST_IP, port) for port in (40000, 40001, 40002))
     backend = Backend(pod.address, pod.port)
-    Nftables().commit(ruleset.creation(TABLE, cuts, [SparedLeg(first, backend)]), nft.BRIDGE)
-    Nftables().commit(ruleset.sparing(TABLE, [SparedLeg(second, backend)]), nft.BRIDGE)
+    Nftables().commit(ruleset.creation(TABLE, cuts, [SparedLeg(first, backend)]))
+    Nftables().commit(ruleset.sparing(TABLE, [SparedLeg(second, backend)]))
     expected = {
         (first, pod): True,
         (second, pod): True,
@@ -178,19 +195,31 @@ def test_only_spared_legs_and_the_hosts_calls_to_an_agent_pass_a_fault(bridge):
         (Front("10.244.2.5", 40000), agent): False,
     }
     for (client, server), passes in expected.items():
-        assert bridge.passes(client, server, is_from_pod=False) == passes
-        assert bridge.passes(server, client, is_from_pod=True) == passes
+        assert host.passes(client, server, is_from_pod=False) == passes
+        assert host.passes(server, client, is_from_pod=True) == passes
 
 
-def test_no_packet_passes_while_the_table_is_replaced(bridge):
+def test_no_packet_passes_while_the_table_is_replaced(host):
     messages = ruleset.creation(TABLE, cuts_of([Fault(Kind.ISOLATE, frozenset(["node-2"]))]))
-    Nftables().commit(messages, nft.BRIDGE)
-    sender, receiver = bridge.ends
+    Nftables().commit(messages)
+    sender, _ = host.ends
     frame = frame_of(Front("10.244.1.5", 40000), Front("10.244.2.5", 80))
     with ThreadPoolExecutor(1) as thread:
-        commits = [thread.submit(Nftables().commit, messages, nft.BRIDGE) for _ in range(50)]
+        commits = [thread.submit(Nftables().commit, messages) for _ in range(50)]
         while not commits[-1].done():
             sender.send(frame)
     assert not any(commit.exception() for commit in commits)
-    sender.send(LAST_FRAME)
-    assert list(iter(lambda: receiver.recv(2048), LAST_FRAME)).count(frame) == 0
+    assert frame[FROM_ADDRESSES] not in host.arrived(is_from_pod=True)
+
+
+def test_a_host_program_with_the_port_of_a_closed_leg_is_cut_off_without_an_error(host):
+    run("ip", "address", "add", HOST_IP, "dev", "pybpods")
+    pod = Front("10.244.1.5", 80, UDP)
+    spared_leg, translated_leg = (Front(HOST_IP, port, UDP) for port in (40000, 40001))
+    cuts = cuts_of([Fault(Kind.ISOLATE, frozenset(["node-2", "node-3"]))])
+    spared = [SparedLeg(spared_leg, Backend(pod.address, pod.port))]
+    Nftables().commit(firewall.nat(IPv4Network("10.244.0.0/16"), (), keeps_clients=True))
+    Nftables().commit(ruleset.creation(TABLE, cuts, spared, may_rewrite=True))
+    assert host.sends(spared_leg, pod, priority=firewall.SPARED_PRIORITY)
+    assert host.sends(translated_leg, pod, priority=int(IPv4Address("10.244.2.5")))
+    assert [host.sends(leg, pod) for leg in (spared_leg, translated_leg)] == [False, False]

@@ -11,10 +11,10 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.linux import close_wait, namespaces
-from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.pytest import Clusters, CommandError
 from pybernetes.testing.ports import free_port
 from pybernetes.uninterrupted import in_own_thread
+from tests.support.bridge_filter import turn_off_bridge_filter
 from tests.support.image_layers import archive
 from tests.support.image_registry import ImageRegistry
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run
@@ -83,6 +83,7 @@ def lab(request, tmp_path_factory, pyb_factory: Clusters) -> Iterator[Lab]:
             lab.run("load", home / "image.tar")
         cluster = stack.enter_context(pyb_factory.existing(lab.spec.kubeconfig))
         lab.pyb = cluster.in_namespace("default")
+        turn_off_bridge_filter(lab.spec)
         lab.deploy()
         yield lab
 
@@ -109,8 +110,7 @@ def test_host_network_pods_reach_pods_services_and_both_apis(lab: Lab):
     for client in ("host-1", "web-1"):
         for name, server in (("web", "web-2"), ("host", "node-2")):
             answers = lab.ask(client, f"tcp:{name}:{PORT}", f"udp:{name}:{PORT}")
-            source = lab.ip(client) if is_bridge_filtered() else spec.gateway_ip
-            assert answers == [f"{server} {source}"] * 2
+            assert answers == [f"{server} {lab.ip(client)}"] * 2
         apis = [
             "tls:kubernetes.default.svc:443",
             f"tls:{spec.api_endpoint}:{spec.api_port}",
@@ -161,9 +161,8 @@ def test_a_node_port_answers_as_with_kube_proxy(lab: Lab):
         assert lab.ask(client, f"syn:{first}:{local}") == ["TimeoutError"]
     for client in ("web-1", "host-1"):
         assert lab.servers(client, f"tcp:{first}:{local}") == ["web-2"]
-    if is_bridge_filtered():
-        targets = (f"tcp:{second}:{lab.node_port('web')}", f"tcp:{second}:{local}")
-        assert lab.ask("web-1", *targets) == [f"web-2 {second}", f"web-2 {lab.ip('web-1')}"]
+    targets = (f"tcp:{second}:{lab.node_port('web')}", f"tcp:{second}:{local}")
+    assert lab.ask("web-1", *targets) == [f"web-2 {second}", f"web-2 {lab.ip('web-1')}"]
 
 
 @pytest.mark.needs("kubectl")
@@ -179,8 +178,6 @@ def test_the_host_and_pods_reach_each_other(lab: Lab):
 
 
 def test_network_policies_stop_pods_but_no_node(lab: Lab):
-    if not is_bridge_filtered():
-        pytest.skip("needs br_netfilter")
     node_port = lab.node_port("web")
     addresses = (f"{lab.ip('web-2')}:{PORT}", f"web:{PORT}", f"{lab.spec.node_ip(2)}:{node_port}")
     lab.pyb.apply(network_policy(podSelector={"matchLabels": {"app": "web-2"}}))
@@ -197,8 +194,6 @@ def test_network_policies_stop_pods_but_no_node(lab: Lab):
 
 
 def test_network_policies_also_act_within_a_node(lab: Lab):
-    if not is_bridge_filtered():
-        pytest.skip("needs br_netfilter")
     lab.pyb.apply(pod("near", "node-2"))
     lab.pyb.wait("pod", "near", "Ready", timeout_s=WAIT_S)
     node_ip = lab.spec.node_ip(2)

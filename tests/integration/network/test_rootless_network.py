@@ -18,7 +18,6 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.contracts.ingress_ports import LOCALHOST_HOSTS
-from pybernetes.linux.bridge_filter import is_bridge_filtered
 from pybernetes.linux.pids import wait_gone
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations.faults import service_faults
@@ -296,8 +295,6 @@ def test_a_closed_port_refuses_a_pod_at_every_address_even_after_the_proxy_is_ki
 
 
 def test_network_policies_are_enforced(rootless: Rootless) -> None:
-    if not is_bridge_filtered():
-        pytest.skip("the kernel has no br_netfilter")
     pyb = rootless.pyb
     node = rootless.spec.node_ip(1)
     a, b = (f"{each['status']['podIP']}:80" for each in rootless.pods())

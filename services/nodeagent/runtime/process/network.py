@@ -15,14 +15,14 @@ import errno
 import hashlib
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import NamedTuple
 
 from pybernetes.linux import mounting, namespaces
-from pybernetes.linux.links import all_links, enable_hairpin
+from pybernetes.linux.links import Ipv4Setting, all_links, set_ipv4_setting
 from pybernetes.linux.netlink import RT_SCOPE_HOST, Netlink
 from pybernetes.linux.node_networks import GONE_ERRNOS
 from pybernetes.linux.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
@@ -44,8 +44,6 @@ NARROW_LOOPBACK = IPv4Interface("127.0.0.1/16")
 
 
 GID_MAP = Path("/proc/self/gid_map")
-BRIDGE_FILTER = Path("/proc/sys/net/bridge")
-"""The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
 
 class Attachment(NamedTuple):
@@ -87,9 +85,7 @@ def ensure_bridge(name: str, node_address: IPv4Interface, *, is_on_host: bool = 
         # Without an explicit MAC address, a bridge uses the lowest of its ports', which changes as
         # pods come and go. Pin the current one, which existing pods have cached.
         links.set_hardware_address(index, links.hardware_address(index))
-        # Pass bridged packets through the firewall, for NetworkPolicy and for replies to the
-        # proxy's connections.
-        links.filter_bridge(index)
+        links.filter_bridge(index)  # `linux.bridge_filter` says which clusters need this
         links.set_up(index)
         with suppress(FileExistsError):
             links.add_address(index, node_address)
@@ -101,8 +97,25 @@ def ensure_bridge(name: str, node_address: IPv4Interface, *, is_on_host: bool = 
         # otherwise a pod could advertise itself as the host's IPv6 router
         Path(f"/proc/sys/net/ipv6/conf/{name}/accept_ra").write_text("0")
     # A rootless cluster's bridge is in a namespace of its own, where Docker sets no firewall rules.
-    if is_on_host and BRIDGE_FILTER.exists():
+    if is_on_host:
         _allow_forwarding(name)
+
+
+def route_node(
+    outside: Netlink,
+    inside: Netlink,
+    *,
+    bridge: str,
+    gateway: IPv4Address,
+    networks: Iterable[IPv4Network],
+) -> None:
+    """Make the bridge's namespace route what a node sends to the bridge's `networks`. Idempotent.
+
+    `outside` is in the bridge's namespace, and `inside` is in the node's.
+    """
+    set_ipv4_setting(outside, _index_of(outside, bridge), Ipv4Setting.FORWARDING, is_on=True)
+    uplink = _index_of(inside, INNER_INTERFACE)
+    node_routing.route_through_gateway(inside, uplink, gateway, networks)
 
 
 def route_loopback_addresses(links: Netlink) -> None:
@@ -312,8 +325,6 @@ def _start_routing(node: Netlink, attachment: Attachment) -> None:
 
 def _open_bridge_port(outside: Netlink, attachment: Attachment, bridge_index: int) -> None:
     index = _index_of(outside, attachment.outer_end.interface)
-    if attachment.is_node:
-        enable_hairpin(outside, index)
     # In a rootless cluster, the bridge has no address in the pod network, and so needs a route.
     for cidr in filter(None, (attachment.address.network, attachment.other_range)):
         if attachment.gateway not in cidr:
@@ -349,7 +360,7 @@ def _configure_inside(inside: Netlink, attachment: Attachment, underlay_mtu: int
     route_mtu = underlay_mtu if underlay_mtu < ETHERNET_MTU_BYTES else 0  # 0 sets no limit
     inside.add_default_route(gateway, route_mtu)
     if attachment.pod_subnet is not None:
-        node_routing.become_router(inside, index, address.ip, attachment.pod_subnet)
+        node_routing.become_router(inside, index, attachment.pod_subnet)
 
 
 def _bridge_mac(name: str) -> bytes:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from pybernetes.component.ids import SystemIds
 from pybernetes.linux.files import replace_file
+from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.node_networks import NAMESPACE_SUFFIX, PREFIX_BITS, NodeNetworks
 from pybernetes.linux.rootless_network import RootlessNetwork
 
@@ -55,6 +56,7 @@ class NodeNetwork:
         if self._holder is None:  # a holder has created its bridge already
             network.ensure_bridge(config.bridge, self._gateway)
         if self._is_intact():
+            self._route()  # an earlier release may have created the network
             return
         self._id_file.unlink(missing_ok=True)
         address = IPv4Interface((config.node_ip, PREFIX_BITS))
@@ -78,7 +80,39 @@ class NodeNetwork:
                 neighbors=str(self._holder.pods),
                 pod_subnet=config.pod_cidr,
             )
+        self._route()
         replace_file(self._id_file, SystemIds().uid().encode(), fsync=False)
+
+    def _route(self) -> None:
+        """Route the node's packets through the gateway.
+
+        The agent does this itself, because a holder keeps its code across upgrades.
+        """
+        networks = {self._networks.cidr}
+        if self._holder is not None:
+            networks.add(self._holder.pods)
+        with self._netlink_at_bridge() as outside, self._netlink_in_node() as inside:
+            network.route_node(
+                outside,
+                inside,
+                bridge=self._config.bridge,
+                gateway=self._gateway.ip,
+                networks=networks,
+            )
+
+    def _netlink_at_bridge(self) -> Netlink:
+        if self._holder is None:
+            return Netlink()
+        (sock,) = self._holder.sockets(
+            socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=socket.NETLINK_ROUTE
+        )
+        return Netlink(sock)
+
+    def _netlink_in_node(self) -> Netlink:
+        sock = self._networks.socket(
+            self._config.node_ip, socket.SOCK_RAW, socket.NETLINK_ROUTE, socket.AF_NETLINK
+        )
+        return Netlink(sock)
 
     def share(self, path: Path) -> dict[str, object]:
         """Mount the namespace as a hostNetwork pod's; return its record fields. Raises OSError."""

@@ -7,8 +7,9 @@ A pod's veth pair ends in its node's namespace, and only the node is a port of t
 The node answers ARP requests on either side for the addresses on the other, so neither the pods
 nor the host need a route for it.
 
-NetworkPolicies, node faults and the proxy's SNAT act on the bridge. So a packet from or to a pod
-must cross the bridge, even if its other end is on the same node. These rules see to that:
+NetworkPolicies, node faults and the proxy's SNAT act in the firewall of the *gateway*: the
+namespace that has the bridge. So the gateway must route each packet from or to a pod, even if its
+other end is on the same node. These rules make the packet leave the node:
 
     iif lo    lookup local
     iif eth0  lookup local
@@ -16,23 +17,24 @@ must cross the bridge, even if its other end is on the same node. These rules se
     from SUBNET  lookup main                 # what a pod sends leaves through eth0
     lookup local                             # the kernel's rule, moved behind the others
 
-A packet for the node itself or one of its pods then leaves with the node's own MAC address, and the
-bridge's port sends it back (hairpin mode).
+The routes of `route_through_gateway` then lead to the gateway, and not straight to another port.
 
 Everything here blocks for microseconds, and raises OSError.
 """
 
-import socket
+from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Final
 
 from pybernetes.linux import fib_rules, neighbors, netlink
+from pybernetes.linux.links import Ipv4Setting, set_ipv4_setting
 from pybernetes.linux.netlink import (
     RT_TABLE_LOCAL,
     RT_TABLE_MAIN,
     RTN_BLACKHOLE,
     Netlink,
+    NextHop,
     RouteHeader,
 )
 from pybernetes.linux.netlink_messages import (
@@ -60,14 +62,11 @@ SYSCTLS: Final = {
 }
 
 
-def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4Network) -> None:
+def become_router(node: Netlink, uplink: int, subnet: IPv4Network) -> None:
     """Prepare this thread's namespace, that of a new node, for pods with IPs in `subnet`."""
     for name, value in SYSCTLS.items():
         Path("/proc/sys/net/ipv4", name).write_text(value)
     neighbors.remove_proxy_delay(node, uplink)
-    # The node would not answer its own ARP request for its own address.
-    itself = neighbors.Entry(node_ip.packed, node.hardware_address(uplink))
-    neighbors.add(node, socket.AF_INET, uplink, itself)
     # Packets for a pod that is gone must not return to the bridge.
     no_pod = RouteHeader(table=POD_TABLE, protocol=netlink.RTPROT_STATIC, route_type=RTN_BLACKHOLE)
     node.change(netlink.RTM_NEWROUTE, CREATE_EXCLUSIVE, no_pod.pack())
@@ -81,6 +80,18 @@ def become_router(node: Netlink, uplink: int, node_ip: IPv4Address, subnet: IPv4
     )
     for rule in rules_in_order:
         node.change(fib_rules.RTM_NEWRULE, NLM_F_CREATE, rule)
+
+
+def route_through_gateway(
+    node: Netlink, uplink: int, gateway: IPv4Address, networks: Iterable[IPv4Network]
+) -> None:
+    """Send a node's packets for the bridge's `networks` to the gateway. Idempotent."""
+    # A redirect from the gateway would lead past its firewall.
+    set_ipv4_setting(node, uplink, Ipv4Setting.ACCEPT_REDIRECTS, is_on=False)
+    for network in networks:
+        # The halves win over the link's own route, which stays for add-ons that name a next hop.
+        for half in network.subnets():
+            node.add_route(half, NextHop(gateway, uplink))
 
 
 def add_pod(node: Netlink, index: int, node_ip: IPv4Address, pod_ip: IPv4Address) -> None:

@@ -1,7 +1,8 @@
 """The nftables table that drops the packets between sides that are cut.
 
-It is of the `bridge` family, and sees every packet that enters or leaves a pod, untouched by the
-host's NAT. So it needs no conntrack, and a local sender gets no error. ARP passes.
+It sees every packet that enters or leaves a pod (`linux.bridge_filter` says how): those from the
+bridge before NAT, and those to the bridge after it. So it sees the addresses that the pods see, and
+needs no conntrack. ARP passes.
 
 One end of such a packet is always in a node's network. The rules go through four steps:
 
@@ -11,6 +12,10 @@ One end of such a packet is always in a node's network. The rules go through fou
 4. For each isolation, drop the packets that cross it.
 
 Nodes are elements of sets, so the number of rules does not depend on the size of a fault.
+
+The SYNs and datagrams of the host's own programs are also checked before NAT, without the spared
+legs. Such a program can get the port of a leg that has closed, also while the proxy is down. It
+would then pass as that leg, or take the address of the leg's client from conntrack.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -20,22 +25,33 @@ from typing import Final, NamedTuple
 from pybernetes.contracts.node_faults import OUTSIDE, Fault, Kind
 
 from .. import nft, nfta
-from ..firewall import TCP_PROTOCOL, UDP_PROTOCOL
+from ..firewall import INTERFACE_PREFIX, SPARED_PRIORITY, TCP_PROTOCOL, TUNNEL_PREFIX, UDP_PROTOCOL
 from ..table import TCP, UDP, Backend, Front
 from .cuts import NO_SIDE, Cuts
 
-CHAIN: Final = "cuts"
+CUTS_CHAIN: Final = "cuts"
+"""Accepts a packet, or returns to its caller if the packet is cut."""
+BRIDGE_CHAIN: Final = "from_or_to_bridge"
+HOST_CHAIN: Final = "from_host"
 SPARED: Final = "spared"
-PORT_NAME_PREFIX: Final = b"pyb"
-"""How the names of the bridge's ports begin."""
-PRIORITY: Final = -200
-"""The chains run before br_netfilter, whose priority is 0, passes a packet through NAT."""
+BEFORE_NAT: Final = nft.PRIORITY_RAW
+AFTER_NAT: Final = nft.PRIORITY_SNAT + 100
+SINK: Final = IPv4Address("127.0.255.254")
+"""Where the host's own packets go in order to vanish, and are dropped on arrival.
 
-_ETHERTYPE_IPV4: Final = b"\x08\x00"
+To drop them on their way out would give their sender an error.
+"""
+
+_TCP_FLAGS_OFFSET: Final = 13
+_SYN: Final = b"\x02"
+_SYN_AND_ACK: Final = b"\x12"
 _PROTOCOL_NUMBERS: Final = {TCP: TCP_PROTOCOL, UDP: UDP_PROTOCOL}
 _FRONT_TYPES: Final = (nft.ADDRESS_TYPE, nft.PROTOCOL_TYPE, nft.PORT_TYPE)
 _ACCEPT: Final = nft.verdict(nft.ACCEPT)
 _DROP: Final = nft.verdict(nft.DROP)
+_CUT: Final = nft.verdict(nft.RETURN)
+_ACCEPT_UNLESS_CUT: Final = nft.verdict(nft.JUMP, CUTS_CHAIN)
+_SEND_TO_SINK: Final = nft.notrack() + nft.overwrite_destination(SINK) + _ACCEPT
 
 
 class SparedLeg(NamedTuple):
@@ -110,27 +126,39 @@ class _Sets:
         self.messages.append((nft.NEW_SET, nft.CREATE, {**definition, nfta.SET_FLAGS: flags}))
 
 
-def creation(table: str, cuts: Cuts, spared: Collection[SparedLeg] = ()) -> list[nft.Message]:
-    """Return the messages that replace the table."""
+def creation(
+    table: str, cuts: Cuts, spared: Collection[SparedLeg] = (), *, may_rewrite: bool = False
+) -> list[nft.Message]:
+    """Return the messages that replace the table.
+
+    `may_rewrite` says whether the kernel accepts `rewriting_trial`. Without it, a program in the
+    bridge's namespace gets EPERM for a datagram that is dropped.
+    """
     sets = _Sets(table, cuts)
     sets.add_spared(spared)
     rules = [
-        *_exception_rules(cuts, sets),
+        *_agent_rules(cuts, sets),
         *_landmark_rules(cuts, sets),
         *_fault_rules(cuts.faults.faults, sets),
+        _ACCEPT,
     ]
-    messages = [*nft.empty_table(table), *sets.messages]
-    messages.append((nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: CHAIN}))
-    messages += (nft.rule(table, CHAIN, rule) for rule in rules)
-    is_ipv4 = nft.meta(nft.META_PROTOCOL) + nft.compare(_ETHERTYPE_IPV4)
-    for name, hook, interface in (
-        ("prerouting", nft.PREROUTING, nft.META_IIFNAME),
-        ("postrouting", nft.POSTROUTING, nft.META_OIFNAME),
-    ):
-        is_our_port = nft.meta(interface) + nft.compare(PORT_NAME_PREFIX)
-        entry = is_our_port + is_ipv4 + nft.verdict(nft.GOTO, CHAIN)
-        messages += nft.base_chain(table, name, "filter", hook, PRIORITY, [entry])
-    return messages
+    services = sets.of_networks(cuts.landmarks.services)
+    drop_silently = _SEND_TO_SINK if may_rewrite else _DROP
+    return [
+        *nft.empty_table(table),
+        *sets.messages,
+        *_chain(table, CUTS_CHAIN, rules),
+        *_chain(table, BRIDGE_CHAIN, [*_spared_rules(), _ACCEPT_UNLESS_CUT, _DROP]),
+        *_chain(table, HOST_CHAIN, [_ACCEPT_UNLESS_CUT, drop_silently]),
+        *_bridge_hooks(table),
+        *_host_hook(table, services),
+    ]
+
+
+def rewriting_trial(table: str) -> list[nft.Message]:
+    """Return messages that change nothing, and fail unless rules may write to packets."""
+    chain = _chain(table, HOST_CHAIN, [_SEND_TO_SINK])
+    return [*nft.empty_table(table), *chain, *nft.deletion(table)]
 
 
 def sparing(table: str, legs: Collection[SparedLeg]) -> list[nft.Message]:
@@ -142,12 +170,55 @@ def sparing(table: str, legs: Collection[SparedLeg]) -> list[nft.Message]:
     return _additions(table, SPARED, [nft.encode(nft.element(key)) for key in keys])
 
 
-def _exception_rules(cuts: Cuts, sets: _Sets) -> Iterator[bytes]:
-    host = sets.of_networks(map(IPv4Network, cuts.landmarks.host_ips))
-    agents = sets.of_fronts(cuts.landmarks.agents)
+def _chain(table: str, name: str, rules: Iterable[bytes]) -> Iterator[nft.Message]:
+    yield nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: name}
+    yield from (nft.rule(table, name, rule) for rule in rules)
+
+
+def _bridge_hooks(table: str) -> Iterator[nft.Message]:
+    """Yield the base chains that send the bridge's packets to BRIDGE_CHAIN."""
+    check = nft.verdict(nft.GOTO, BRIDGE_CHAIN)
+    is_for_sink = nft.destination() + nft.compare(SINK.packed)
+    incoming = [_is_bridge(nft.META_IIFNAME) + check, is_for_sink + _DROP]
+    yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, BEFORE_NAT, incoming)
+    outgoing = [_is_bridge(nft.META_OIFNAME) + check]
+    yield from nft.base_chain(table, "postrouting", "filter", nft.POSTROUTING, AFTER_NAT, outgoing)
+
+
+def _host_hook(table: str, services: str) -> list[nft.Message]:
+    """Return the base chain that sends the SYNs and datagrams of host programs to HOST_CHAIN.
+
+    `services` names the set of the Service networks.
+    """
+    # The priorities that stand for client IPs are higher still.
+    is_leg = nft.priority_as_address() + nft.compare(SPARED_PRIORITY.to_bytes(4), nft.AT_LEAST)
+    syn_and_ack = nft.transport_bytes(_TCP_FLAGS_OFFSET, length=1) + nft.masked(_SYN_AND_ACK)
+    is_no_syn = nft.protocol(TCP_PROTOCOL) + syn_and_ack + nft.compare(_SYN, nft.NOT_EQUAL)
+    rules = [
+        is_leg + _ACCEPT,
+        is_no_syn + _ACCEPT,
+        _SOURCE.is_in(services) + _ACCEPT,  # a response of the proxy, whose source NAT may change
+        _is_bridge(nft.META_OIFNAME) + nft.verdict(nft.GOTO, HOST_CHAIN),
+    ]
+    return nft.base_chain(table, "output", "route", nft.OUTPUT, BEFORE_NAT, rules)
+
+
+def _is_bridge(interface: int) -> bytes:
+    """Match if a packet's META_IIFNAME or META_OIFNAME is one of our bridges."""
+    is_no_tunnel = nft.compare(TUNNEL_PREFIX.encode(), nft.NOT_EQUAL)
+    return nft.meta(interface) + nft.compare(INTERFACE_PREFIX) + is_no_tunnel
+
+
+def _spared_rules() -> Iterator[bytes]:
     for one, other in _DIRECTIONS:
         leg = (one.address, _load_protocol, one.port, other.address, other.port)
         yield _key_is_in(SPARED, *leg) + _ACCEPT
+
+
+def _agent_rules(cuts: Cuts, sets: _Sets) -> Iterator[bytes]:
+    host = sets.of_networks(map(IPv4Network, cuts.landmarks.host_ips))
+    agents = sets.of_fronts(cuts.landmarks.agents)
+    for one, other in _DIRECTIONS:
         yield one.is_in(host) + other.is_at(agents) + _ACCEPT
 
 
@@ -166,16 +237,16 @@ def _landmark_rules(cuts: Cuts, sets: _Sets) -> Iterator[bytes]:
             is_landmark = one.is_at(name) if has_ports else one.is_in(name)
             if cuts.is_cut(side, OUTSIDE):  # and so from the nodes that no fault names
                 named_nodes = sets.of_nodes(cuts.faults.networks)
-                yield is_landmark + other.is_in(named_nodes, is_negated=True) + _DROP
-            yield is_landmark + other.is_in(cut_nodes) + _DROP
+                yield is_landmark + other.is_in(named_nodes, is_negated=True) + _CUT
+            yield is_landmark + other.is_in(cut_nodes) + _CUT
             yield is_landmark + _ACCEPT
 
 
 def _fault_rules(faults: Sequence[Fault], sets: _Sets) -> Iterator[bytes]:
     down = (node for fault in faults if fault.kind is not Kind.ISOLATE for node in fault.nodes)
     down_nodes = sets.of_nodes(down)
-    yield _SOURCE.is_in(down_nodes) + _DROP
-    yield _DESTINATION.is_in(down_nodes) + _DROP
+    yield _SOURCE.is_in(down_nodes) + _CUT
+    yield _DESTINATION.is_in(down_nodes) + _CUT
     for fault in faults:
         if fault.kind is not Kind.ISOLATE:
             continue
@@ -185,7 +256,7 @@ def _fault_rules(faults: Sequence[Fault], sets: _Sets) -> Iterator[bytes]:
                 is_beyond = other.is_in(sets.of_nodes(fault.peers))
             else:
                 is_beyond = other.is_in(nodes, is_negated=True)
-            yield one.is_in(nodes) + is_beyond + _DROP
+            yield one.is_in(nodes) + is_beyond + _CUT
 
 
 def _load_protocol(register: int) -> bytes:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, is_bridge_filtered
 from pybernetes.linux.links import all_links
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.node_networks import socket_inside
@@ -49,6 +50,12 @@ class Lab:
         )
         self._cleanup.callback(self.remove, ip, node)
         network.create_namespace(attachment)
+        if not node:
+            inside = network.in_namespaces([attachment.namespace_path], Netlink)
+            with Netlink() as outside, inside:
+                network.route_node(
+                    outside, inside, bridge=BRIDGE, gateway=GATEWAY.ip, networks=[GATEWAY.network]
+                )
 
     def remove(self, ip: str, node: str = "") -> None:
         network.remove_namespace(self._directory / ip, self._outer_end_of(ip, node))
@@ -102,6 +109,10 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
             Path("/proc/sys/net/ipv4/conf/all/rp_filter").write_text("1")
 
         network.ensure_bridge(BRIDGE, GATEWAY)
+        if is_bridge_filtered():
+            (BRIDGE_SYSCTLS / "bridge-nf-call-iptables").write_text("0")
+            unfiltered = ["type", "bridge", "nf_call_iptables", "0"]
+            subprocess.run(["ip", "link", "set", BRIDGE, *unfiltered], check=True)
         lab = Lab(tmp_path, cleanup)
         for node, pods in PODS_BY_NODE.items():
             lab.add(node)
@@ -124,10 +135,13 @@ def test_all_ends_reach_each_other_with_their_own_addresses(lab: Lab):
 
 
 @pytest.mark.needs("nft")
-@pytest.mark.parametrize(("client", "server"), [*itertools.permutations((NODE, POD, NEAR_POD), 2)])
-def test_packets_within_a_node_cross_the_bridge(lab: Lab, client: str, server: str):
+@pytest.mark.parametrize(
+    ("client", "server"), [*itertools.permutations((NODE, POD, NEAR_POD, FAR_POD), 2)]
+)
+def test_the_host_routes_all_packets_of_pods(lab: Lab, client: str, server: str):
+    assert lab.connect(client, server) == client  # the host has sent its ICMP redirects now
     rule = f"ip saddr {client} ip daddr {server} drop"
-    lab.nft(HOST, chain("bridge", "filter", "prerouting", rule))
+    lab.nft(HOST, chain("ip", "filter", "forward", rule))
     with pytest.raises(TimeoutError):
         lab.connect(client, server, timeout_s=SILENCE_S)
 
