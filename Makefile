@@ -18,8 +18,10 @@ export PYBERNETES_DATA_DIR ?= $(CURDIR)/.pybernetes
 export PYTHONDONTWRITEBYTECODE :=
 # Empty: 1 for a new cluster (3 in `make demo`), otherwise what the cluster had.
 STORES ?=
-NODES ?= 2
-RUNTIME ?= auto
+# Empty: 2 for a new cluster, otherwise what the cluster had.
+NODES ?=
+# Empty: auto for a new cluster, otherwise what the cluster had.
+RUNTIME ?=
 # Empty: the default of `pybernetes up` for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
 DEFAULT_TRANSPORT = $$($(BIN)/python -c 'from pybernetes.cluster import settings; print(settings.DEFAULTS.transport)')
@@ -221,8 +223,11 @@ simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
+# Every cluster's directory has a cluster.json or an in-docker.json.
+IS_NEW_CLUSTER = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,yes)
 up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio IMAGES=always|auto|never ROOTLESS_NETWORK=isolated|host STRICT=1|0)
-	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
+	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) \
+		$(patsubst %,--nodes %,$(or $(NODES),$(if $(IS_NEW_CLUSTER),2))) $(RUNTIME:%=--runtime %) \
 		$(TRANSPORT:%=--transport %) $(or $(IMAGES:%=--images %),$(DEMO_IMAGES_FLAG)) $(ROOTLESS_NETWORK:%=--rootless-network %) $(STRICT_FLAG)
 
 down: $(PROGRAM)  ## stop the local cluster; its data is kept
@@ -258,8 +263,6 @@ node-isolate: $(PROGRAM)  ## cut nodes of the local cluster off (NODE=node-2 or 
 node-heal: $(PROGRAM)  ## end the node faults of the local cluster (all, or NODE=node-2 or SELECTOR=KEY=VALUE)
 	$(BIN)/pybernetes node heal $(NODE_WORDS)
 
-# Every cluster's directory has a cluster.json or an in-docker.json.
-IS_NEW_CLUSTER = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,yes)
 demo: DEMO_STORES = $(if $(IS_NEW_CLUSTER),3)
 # The demo stops a node. Kubernetes' timeouts would move its pods only after six minutes.
 demo: export PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S ?= 8

@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import data_dirs, launch, run_dir
+from pybernetes.cluster import data_dirs, launch, mounts, run_dir
 from pybernetes.cluster.log_file import last_line
 from pybernetes.cluster.setting_types import Syntax
 from pybernetes.cluster.settings import (
@@ -33,7 +33,7 @@ from pybernetes.cluster.spec_changes import with_split_ranges
 from pybernetes.cluster.validation import validate
 from pybernetes.contracts import ingress_ports
 from pybernetes.operations.backup import locations
-from pybernetes.operations.in_docker import engine, image, ports, tunnel
+from pybernetes.operations.in_docker import engine, host_paths, image, ports, tunnel
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.store import external_etcd
 
@@ -46,6 +46,8 @@ FIXED_SETTINGS = {
     "rootless_network": ISOLATED,
 }
 """The settings that have the same value in every cluster in Docker."""
+OWN_ROOTS = {"mounts": ""}
+"""The setting that keeps hostPath data in the volume, where it outlasts the container."""
 CONTAINER_SETTINGS = tuple(name for name, setting in SETTINGS.items() if setting.works_in_docker)
 """The settings that `up` passes to the container."""
 FILE_SETTINGS = tuple(name for name in CONTAINER_SETTINGS if SETTINGS[name].syntax is Syntax.FILE)
@@ -121,6 +123,9 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         container = replace(container, base_image=arguments.base_image)
     image_name = image.ensure(container.base_image)
     container.save()
+    if saved is not None and mounts.has_whole_host(saved.mounts):
+        host_paths.save(container, saved)
+        overrides |= OWN_ROOTS
     container.replace(image_name)
     if saved is None:
         container.stop()  # an interrupted attempt may have left it running
@@ -184,6 +189,7 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
         "api_port": host_ports["api_port"],
         "api_address": LOOPBACK,
         "runtime": FIXED_SETTINGS["runtime"],
+        **OWN_ROOTS,
     }
     options = [f"--timeout={arguments.timeout}", *format_flags(overrides)]
     if arguments.copy:

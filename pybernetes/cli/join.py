@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import directory_lock, forks, hints, networks, ports, preflight, run_dir
+from pybernetes.cluster.mounts import WHOLE_HOST
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.linux.presence import exists
@@ -181,9 +182,12 @@ def _spec_to_register(
             machine=machine_name,
             store_member=machine_name,
             api_address=address,
+            mounts=WHOLE_HOST,  # the machine is the node
         )
         if saved is not None:
-            base = replace(base, ports=saved.ports, data_version=saved.data_version)
+            base = replace(
+                base, ports=saved.ports, data_version=saved.data_version, mounts=saved.mounts
+            )
     # If the cluster has an external etcd, its reply to the registration sets `stores` to 0.
     spec = replace(base, **overrides, worker=is_worker, stores=0 if is_worker else 1)
     validate(spec)

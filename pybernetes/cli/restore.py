@@ -15,7 +15,15 @@ from .arguments import Commands, add_timeout, cluster_name, data_dir, given_valu
 from .backup import NO_VOLUMES
 from .setting_flags import add_setting
 
-RESTORE_FLAGS = ("api_address", "api_port", "machine", "stores", "runtime", "etcd_servers")
+RESTORE_FLAGS = (
+    "api_address",
+    "api_port",
+    "machine",
+    "stores",
+    "runtime",
+    "mounts",
+    "etcd_servers",
+)
 
 
 def add_command(commands: Commands) -> None:
@@ -34,6 +42,7 @@ def add_command(commands: Commands) -> None:
     help = "restore for a drill: an independent cluster with new keys and no other machines"
     add_exclusive("--copy", action="store_true", help=help)
     add_setting(add, "runtime", "container runtime (default: as before)")
+    add_setting(add, "mounts", "as for `up` (default: as before)")
     add_setting(add, "stores", "number of store members (default: as before)")
     add_setting(add, "etcd_servers", "restore into this empty etcd instead of the built-in store")
     for name, flag in external_etcd.FLAGS.items():

@@ -4,6 +4,7 @@ import argparse
 import os
 from typing import Any, get_args
 
+from pybernetes.cluster import mounts
 from pybernetes.cluster.setting_types import Syntax
 from pybernetes.cluster.settings import SETTINGS, ClusterSettings, flag_of
 from pybernetes.operations.backup import locations
@@ -29,6 +30,8 @@ def _parsing_options(name: str) -> dict[str, Any]:
     match SETTINGS[name].syntax:
         case Syntax.LIST:
             return {"action": CommaSeparated}
+        case Syntax.MOUNTS:
+            return {"action": CommaSeparated, "type": _mounts}
         case Syntax.FILE:
             return {"type": absolute_path}
         case Syntax.DOCKER_CONFIG:
@@ -41,6 +44,13 @@ def _parsing_options(name: str) -> dict[str, Any]:
                 return {"action": argparse.BooleanOptionalAction}
             union_members = get_args(field_type)  # as in `int | None`
             return {"type": union_members[0] if union_members else field_type}
+
+
+def _mounts(text: str) -> str:
+    try:
+        return mounts.parse(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"Invalid value: {text!r}: {error}") from error
 
 
 def _docker_config_file() -> str:

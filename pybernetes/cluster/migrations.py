@@ -112,6 +112,11 @@ def _seal_layers(data_dir: Path) -> None:
         Store(data_dir / "images").layers.seal_old_layers()
 
 
+def _with_host_root(content: Content) -> Content:
+    """Mount the host's root, which every node had up to 0.6.0."""
+    return {"mounts": "/:/"} | content
+
+
 STEPS = {
     1: Step(settings=_with_old_defaults, files=_mark_new_defaults),
     2: Step(settings=_with_complete_kind_nodes),
@@ -119,6 +124,7 @@ STEPS = {
     4: Step(files=_renew_kubeconfig),
     5: Step(files=_stop_inherited_acls),
     6: Step(files=_seal_layers),
+    7: Step(settings=_with_host_root),
 }
 """Each step, by the version that it leads to. A released step keeps its number and its meaning."""
 VERSION = max(STEPS)

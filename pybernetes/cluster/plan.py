@@ -433,6 +433,8 @@ def node_process(spec: ClusterSpec, number: int) -> Process:
         f"--listen={listen}",
         *node_timeouts.node_agent_flags(spec),
         *_flags_from_settings(spec, Service.NODE_AGENT),
+        "--own-root=true",
+        *_only_if(spec.mounts, f"--extra-mounts={spec.mounts}"),
         *_only_if(spec.api_address != LOOPBACK, f"--external-ip={spec.api_address}"),
         *metrics_flags,
         *_release_flags(spec),

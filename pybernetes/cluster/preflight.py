@@ -19,6 +19,7 @@ from pybernetes.component.config import parse as parse_flags
 from pybernetes.linux import capabilities, is_gvisor
 from pybernetes.machinery.host_restrictions import Restriction
 
+from . import mounts
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
 from .settings import DEFAULTS, SCALE_DOWN, flag_of
@@ -53,6 +54,15 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
         raise ClusterError("\n".join(problems))
 
 
+def require_mount_sources(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the host lacks the path of a --mount."""
+    for path in mounts.host_paths(spec.mounts):
+        try:
+            os.stat(path)
+        except OSError as error:
+            raise ClusterError(f"--mount: {path}: {error.strerror}") from error
+
+
 def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError for an unknown controller, or an unusable file or container runtime.
 
@@ -85,6 +95,8 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
             docker_login.read(Path(spec.docker_login))
         except docker_login.LoginError as error:
             raise ClusterError(f"--docker-login: {error}") from error
+    if "mounts" in explicit_fields:
+        require_mount_sources(spec)
     if "images" in explicit_fields and spec.images != "always":
         _require_host_programs(spec)
     if spec.runtime == "docker" and "runtime" in explicit_fields and not is_privileged():

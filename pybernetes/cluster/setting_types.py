@@ -30,6 +30,8 @@ class Syntax(Enum):
     """A file name, which is stored as an absolute path."""
     DOCKER_CONFIG = auto()
     """Like FILE, but the flag without a value names Docker's own config.json."""
+    MOUNTS = auto()
+    """Like LIST, with the items of `mounts.parse`."""
     BACKUP_LOCATION = auto()
     """A directory or an s3:// URL."""
 

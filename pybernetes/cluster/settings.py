@@ -87,6 +87,16 @@ class ClusterSettings:
         passed_to=(Service.NODE_AGENT,),
         works_in_docker=False,
     ).field()
+    mounts: str = Setting(
+        "",
+        "show a path of the host on every node, for hostPath volumes; repeatable; '' unsets it"
+        " (default: none, but / in a new multi-machine cluster)",
+        metavar="HOST_PATH[:NODE_PATH][:ro]",
+        group=Group.PODS,
+        flag="--mount",
+        syntax=Syntax.MOUNTS,
+        works_in_docker=False,
+    ).field()
     cri_socket: str = Setting(
         "unix:///run/containerd/containerd.sock",
         "CRI endpoint for --runtime cri (default {default})",

@@ -107,7 +107,7 @@ class ClusterSpec(ClusterSettings):
     bootstrapped the store.
     """
     environment: dict[str, str] = field(default_factory=dict)
-    """PYBERNETES_* variables that configure services; they persist across `down`."""
+    """The PYBERNETES_* variables that configure services; see `variables.py`."""
 
     @property
     def release(self) -> releases.Release:

@@ -22,6 +22,21 @@ LOCAL_IMAGE_IGNORED: Final = "LocalImageIgnored"
 USE_LOCAL_IMAGE: Final = (
     "Set imagePullPolicy: IfNotPresent, or leave that field out and use another tag than latest"
 )
+HOST_PATH_NOT_MOUNTED: Final = "HostPathNotMounted"
+"""The reason of the event about a path that has content on the host, but none on the node."""
+_HOST_PATH_START: Final = 'The host has "'
+_HOST_PATH_END: Final = '", but the node has its own file system. To share it, use `up --mount`.'
+
+
+def format_host_path_not_mounted(path: str) -> str:
+    """Return the message of a HOST_PATH_NOT_MOUNTED event."""
+    return f"{_HOST_PATH_START}{path}{_HOST_PATH_END}"
+
+
+def parse_host_path_not_mounted(message: str) -> str:
+    """Return the path in a message of `format_host_path_not_mounted`; empty for any other."""
+    path = message.removeprefix(_HOST_PATH_START).removesuffix(_HOST_PATH_END)
+    return path if format_host_path_not_mounted(path) == message else ""
 
 
 def format_local_image_ignored(image: str) -> str:

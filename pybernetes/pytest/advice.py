@@ -16,6 +16,10 @@ _UP: Final = re.compile(
     rf"(?:docker login && )?(?:pybernetes down{_SELECTED} && )?"
     rf"pybernetes up{_SELECTED}(?P<flags>(?:{_FLAG})+)`?"
 )
+_MOUNT: Final = re.compile(
+    rf"This restarts the cluster and all pods: pybernetes down{_SELECTED} &&"
+    rf" pybernetes up{_SELECTED} --mount (?P<path>'[^']*'|\S+)"
+)
 _LOAD: Final = re.compile(rf"pybernetes load{_SELECTED} {_IMAGE}")
 _BUILD: Final = re.compile(rf"pybernetes build{_SELECTED} -t {_IMAGE} \.")
 
@@ -32,7 +36,13 @@ def for_test(text: str) -> str:
     """Return a message that advises marker arguments and methods of `pyb`, instead of commands."""
     text = _LOAD.sub(r'pyb.load("\g<image>")', text)
     text = _BUILD.sub(r'pyb.build(".", tag="\g<image>")', text)
+    text = _MOUNT.sub(_replace_mount, text)
     return _UP.sub(_replace_up, text)
+
+
+def _replace_mount(command: re.Match[str]) -> str:
+    path = command["path"].strip("'")
+    return f"Set mounts=[{path!r}] in the test's pybernetes marker"
 
 
 def _replace_up(command: re.Match[str]) -> str:

@@ -18,7 +18,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pybernetes.cluster import data_dirs, launch, run_dir, watcher
+from pybernetes.cluster.mounts import parse as parse_mounts
 from pybernetes.cluster.ports import reserved_port
+from pybernetes.cluster.preflight import require_mount_sources
 from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, IMAGES, format_flags
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate_autoscaling
@@ -39,6 +41,9 @@ if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot
 
     from .pyb import Cluster
+
+type Mount = str | os.PathLike[str]
+type Mounts = Mount | Sequence[Mount]
 
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
@@ -96,6 +101,7 @@ class Clusters:
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
         strict: bool = DEFAULTS.strict,
+        mounts: Mounts = (),
     ) -> "Cluster":
         """Return a new cluster.
 
@@ -111,7 +117,8 @@ class Clusters:
         the other `nodes`, such as `2` and `"4Gi"`. `max_nodes` and the `scale_down` settings are
         those of the node autoscaler. The API is that of `kubernetes_version`, such as `"1.31"`,
         with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
-        `strict=False` shortens Kubernetes' waits, as `pybernetes up --no-strict` does.
+        `strict=False` shortens Kubernetes' waits, as `pybernetes up --no-strict` does. `mounts`
+        are the host's paths that hostPath volumes can show, each as `HOST_PATH[:NODE_PATH][:ro]`.
         """
         if runtime == "process":
             _require_linux('runtime="process"')
@@ -145,6 +152,7 @@ class Clusters:
             "kubernetes_version": version,
             "feature_gates": gates,
             "strict": strict,
+            "mounts": _mounts_setting(mounts),
         }
         return self._start(settings)
 
@@ -154,6 +162,7 @@ class Clusters:
         if requested.nodes and requested.runtime != "fake" and requested.images == "always":
             return self._start_processes(settings)
         validate_autoscaling(requested)
+        require_mount_sources(requested)
         return self._add_in_process(self._background.run(self._host.start(requested)))
 
     def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
@@ -246,6 +255,7 @@ class Clusters:
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
         strict: bool = DEFAULTS.strict,
+        mounts: Mounts = (),
     ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
@@ -273,6 +283,7 @@ class Clusters:
             "simulated_config": simulated_config,
             "simulated_nodes": simulated_nodes,
             "strict": strict,
+            "mounts": _mounts_setting(mounts),
         }
         return self._start_processes(settings, keep)
 
@@ -393,7 +404,7 @@ def _flags_of_up(settings: Mapping[str, Any]) -> list[str]:
 
 def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> None:
     """Raise ClusterError if a kept cluster could give other verdicts than the requested one."""
-    for name in ("strict", *FULL):
+    for name in ("strict", "mounts", *FULL):
         kept_value = getattr(spec, name)
         is_unused = name == "rootless_network" and spec.privileged
         if kept_value != settings[name] and not is_unused:
@@ -401,6 +412,14 @@ def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> No
                 f"the kept cluster {spec.name} has {name}={kept_value!r}, not {settings[name]!r};"
                 f" delete it with `pybernetes down --name={spec.name} --purge`"
             )
+
+
+def _mounts_setting(mounts: Mounts) -> str:
+    """Return the argument `mounts` as a spec has it. Raises ValueError."""
+    items = [mounts] if isinstance(mounts, str | os.PathLike) else mounts
+    text = ",".join(map(os.fspath, items))
+    with checking("mounts", text):
+        return parse_mounts(text)
 
 
 def _require_choice(name: str, value: str, choices: Sequence[str]) -> None:
@@ -434,7 +453,9 @@ def _remove_files_of_pods(spec: ClusterSpec) -> None:
     if spec.is_rootless_full:
         from pybernetes.engine.host.container_files import remove
 
-        for path in (spec.image_store, *spec.data_dir.glob("nodes/*/local-volumes")):
+        volumes = spec.data_dir.glob("nodes/*/local-volumes")
+        node_roots = spec.data_dir.glob("nodes/*/host-paths")
+        for path in (spec.image_store, *volumes, *node_roots):
             remove(path)
 
 

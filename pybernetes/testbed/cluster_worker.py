@@ -62,7 +62,7 @@ async def _serve(descriptor: int, directory: Path) -> int:
     write_to(NullOutput())
     os.set_inheritable(descriptor, False)
     pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=descriptor)))
-    host = Host(directory, fake_node_flags=("--skip-probe-delays", "--private-host-paths"))
+    host = Host(directory, fake_node_flags=("--skip-probe-delays",))
     try:
         with suppress(EOFError):
             await _host_clusters(pool, host)

@@ -17,7 +17,6 @@ clusters and the fork server removes their files. Fake pods run no processes, so
 only those, it has its workers killed rather than waiting for an orderly stop.
 
 Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
-Their hostPath volumes are not created on the host, which would need root and outlast the cluster.
 """
 
 import asyncio

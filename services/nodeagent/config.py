@@ -86,6 +86,9 @@ class Config(ComponentOptions):
     docker_login: Path | None = option(
         None, "Docker's config.json, whose logins and credential helpers serve every pod's pulls"
     )
+    own_root: bool = option(
+        False, "keep hostPath and local volumes inside --data-dir, except for --extra-mounts"
+    )
     extra_mounts: tuple[str, ...] = option(
         (), "host paths that hostPath and local volumes find elsewhere, as /host:/node[:ro]"
     )

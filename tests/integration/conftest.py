@@ -2,6 +2,7 @@
 
 import os
 import re
+import sysconfig
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import ExitStack
 from functools import cache
@@ -59,12 +60,14 @@ def registry() -> Iterator[ImageRegistry]:
 def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None
 ) -> Iterator[LocalCluster]:
-    """A two-node cluster per runtime, which has the Python image and otherwise the defaults.
+    """A two-node cluster per runtime, with the Python image, and our libraries at /libraries.
 
     The process runtime's cluster has three store members.
     """
     stores = 3 if request.param == "process" else 1
-    with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
+    libraries = f"{sysconfig.get_path('platlib')}:/libraries:ro"
+    settings = {"stores": stores, "nodes": 2, "runtime": request.param, "mounts": libraries}
+    with pyb_factory.in_processes(**settings) as up:
         local = LocalCluster.of(up.spec)
         provide_python_image(local)
         yield local

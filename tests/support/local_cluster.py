@@ -279,10 +279,10 @@ def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
 
 
 @contextmanager
-def running(cluster: LocalCluster) -> Iterator[LocalCluster]:
+def running(cluster: LocalCluster, *flags: str) -> Iterator[LocalCluster]:
     """Run a cluster for the duration of the context."""
     try:
-        cluster.up()
+        cluster.up(*flags)
         yield cluster
     finally:
         if (cluster.data_dir / "cluster.json").exists():

@@ -24,6 +24,7 @@ OWN_PLACES: Final = re.compile(
         pods/[^/]+/(netns | ipcns | userns | shm)
         | (volumes | memory)/[^/]+/.+             # in the volumes of a pod
         | (csi | plugins/kubernetes\.io/csi)/.+   # the staged volumes of CSI drivers
+        | host-paths/.+                           # what pods have mounted in the node's own root
     )
     """,
     re.VERBOSE | re.DOTALL,

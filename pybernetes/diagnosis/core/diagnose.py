@@ -33,6 +33,7 @@ from . import (
     dns,
     forgiven_events,
     gateways,
+    host_paths,
     ingresses,
     jobs,
     managers,
@@ -270,6 +271,8 @@ def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
     rule = gateways.check if isinstance(obj, GatewayObject) else _RULES.get(type(obj))
     causes = list(rule(inquiry, obj)) if rule else []
     causes += warning_events.check(inquiry, obj)
+    if isinstance(obj, Pod):
+        causes += host_paths.check(inquiry, obj)
     # For a whole cluster, the rule for NetworkPolicies reports blocked DNS instead.
     if inquiry.wants_details and isinstance(obj, Pod):
         causes += dns.check_pod(inquiry, obj)

@@ -52,6 +52,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         "TracerLimit",
         "ImageArchitectureMismatch",
         diagnosed_messages.LOCAL_IMAGE_IGNORED,
+        diagnosed_messages.HOST_PATH_NOT_MOUNTED,
         *forgiven.REASONS,
     }
 )

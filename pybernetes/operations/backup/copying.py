@@ -44,7 +44,9 @@ NEW_ADDRESSES_HEADING = (
 )
 NEW_NAMES_HEADING = "Pods have new UIDs, so these objects have new names:"
 LEFT_ALONE_HEADING = "These values were left alone, and may still mean the original's networks:"
-NOT_SAVED_HEADING = "Not in the archive, and shared with every other cluster here that uses them:"
+NOT_SAVED_HEADING = (
+    "Not in the archive. A node's own paths start empty, and the rest is shared with the original:"
+)
 FIXED_PORTS_HEADING = "Only the first cluster on this machine gets these ports on 127.0.0.1:"
 SHARED_NETWORK_WARNING = (
     "Pods share the host's network, so one that listens on all addresses takes that port, and its"

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
+from pybernetes.cluster import mounts
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.contracts import ingress_ports, local_volumes, published_ports
 from pybernetes.machinery import well_known
@@ -47,6 +48,8 @@ def volumes(records: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
     for node in spec.kind_nodes:
         for mount in node["mounts"]:
             users_by_source[f"extraMount {mount!r}"][f"node {node['name']}"] = None
+    if not mounts.has_whole_host(spec.mounts):  # otherwise the volumes name the host's paths
+        lines += (f"--mount {path!r}" for path in mounts.host_paths(spec.mounts))
     for source, (first, *others) in users_by_source.items():
         more = f" and {len(others)} more" if others else ""
         lines.append(f"{source} ({first}{more})")

@@ -24,6 +24,7 @@ MACHINE_FIELDS = (
     "transport",
     "provider_id",
     "docker_login",
+    "mounts",
     *BACKUP_SCHEDULE,
 )
 """The fields of a stopped cluster's spec that describe its machine, and that a restore keeps."""

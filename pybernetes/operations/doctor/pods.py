@@ -21,10 +21,12 @@ from typing import Final
 from pybernetes.api.core_v1 import Node, Pod, Service, ServiceAccount
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.connection import Connection, open_connection
+from pybernetes.cluster import mounts
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis import report
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.runtime.docker import pause
+from pybernetes.services.nodeagent.volumes import node_root
 
 from . import probe
 
@@ -34,7 +36,6 @@ TIMEOUT_S: Final = 120
 """The timeout of each of the three waits. If doctor is killed, its pods stop after their sum."""
 ASK_WHY: Final = "pybernetes why"
 SHOW_STATUS: Final = "pybernetes status --verbose"
-PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", sys.base_prefix)
 
 Targets = Mapping[str, tuple[str, int]]
 """The host and port that the client tries, by the name of the check."""
@@ -49,7 +50,7 @@ async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool
     async with open_connection(spec.kubeconfig) as connection:
         client = connection.client
         image = await _provide_image(connection, spec, prefers_image=spec.images == "always")
-        probe_run = _ProbeRun(connection, f"doctor-{secrets.token_hex(4)}", image)
+        probe_run = _ProbeRun(connection, spec, f"doctor-{secrets.token_hex(4)}", image)
         try:
             last_node = spec.node_name(spec.nodes)  # the client runs on the first node
             cluster_ip, server_ip = await probe_run.start_server(last_node)
@@ -68,7 +69,7 @@ async def run_one_pod(spec: ClusterSpec) -> None:
     """Run a pod to completion in a temporary cluster. Raises PodError, ApiError, ClusterError."""
     async with open_connection(spec.kubeconfig) as connection:
         image = await _provide_image(connection, spec, prefers_image=spec.images != "never")
-        probe_run = _ProbeRun(connection, "doctor", image)
+        probe_run = _ProbeRun(connection, spec, "doctor", image)
         await probe_run.wait_for_service_account()
         await probe_run.run_client(spec.node_name(1), targets={})
 
@@ -91,7 +92,8 @@ async def _provide_image(connection: Connection, spec: ClusterSpec, *, prefers_i
 class _ProbeRun:
     """The objects of one run. All have the label LABEL, with `name` as its value."""
 
-    def __init__(self, connection: Connection, name: str, image: str) -> None:
+    def __init__(self, connection: Connection, spec: ClusterSpec, name: str, image: str) -> None:
+        self._python_root = "" if mounts.has_whole_host(spec.mounts) else str(node_root.PYTHON_ROOT)
         self._connection = connection
         self._client = connection.client
         self._image = image
@@ -135,7 +137,7 @@ class _ProbeRun:
         name = f"{self.name}-{role}"
         pod = {
             "metadata": {"name": name, "labels": {LABEL: self.name, "app": name}},
-            "spec": _pod_spec(node, self._image, arguments),
+            "spec": _pod_spec(node, self._image, arguments, self._python_root),
         }
         metadata: Json = (await self._client.create_raw(Pod.resource, pod, NAMESPACE))["metadata"]
         return metadata
@@ -179,13 +181,13 @@ class _ProbeRun:
         return None
 
 
-def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
+def _pod_spec(node: str, image: str, arguments: Sequence[str], python_root: str) -> Json:
     """Return the spec of a pod that runs `probe.py` with these arguments.
 
     If `image` is empty, the pod runs on the host's files: it needs no volumes, and its image name
-    is a placeholder.
+    is a placeholder. Otherwise it mounts the host's Python, which the node has below `python_root`.
     """
-    paths = [path for path in dict.fromkeys(PYTHON_PATHS) if image and os.path.exists(path)]
+    paths = node_root.python_paths() if image else []
     volumes = {f"host-{number}": path for number, path in enumerate(paths)}
     program = Path(probe.__file__).read_text()
     container = {
@@ -201,7 +203,10 @@ def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
     }
     return {
         "containers": [container],
-        "volumes": [{"name": name, "hostPath": {"path": path}} for name, path in volumes.items()],
+        "volumes": [
+            {"name": name, "hostPath": {"path": python_root + path}}
+            for name, path in volumes.items()
+        ],
         "nodeName": node,
         "tolerations": [{"operator": "Exists"}],
         "restartPolicy": "Never",

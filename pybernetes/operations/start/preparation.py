@@ -23,6 +23,7 @@ from pybernetes.cluster import (
     preflight,
     run_dir,
     store_data,
+    variables,
 )
 from pybernetes.cluster.children import STOP_ORDER
 from pybernetes.cluster.pki import certificates
@@ -55,20 +56,17 @@ def prepare(
     `saved` is None for a new cluster. `overrides` has the settings that flags gave. `reserved` has
     the sockets of a caller that has chosen the CIDRs and ports already.
 
-    Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
-    stopped with `down`, its settings are restored to the environment. Raises ClusterError.
+    Returns the spec, and the sockets that reserve its CIDRs and ports. The cluster's remembered
+    variables are added to the environment. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
     spec = preflight.with_node_groups(spec)
-    spec = _restore_saved_variables(spec)
+    earlier_variables = variables.remembered(spec)
+    spec = _with_variables(spec)
     spec = _with_transport(spec, overrides)
     # Check for Linux-only settings only now, since the environment may have chosen the transport.
     spec = platforms.adapted(spec)
-    # In a multi-machine cluster, save the variables for good, so that a restart of one machine
-    # does not leave it with other settings than the rest.
-    if spec.machine:
-        spec = replace(spec, environment=launch.settings_of(os.environ))
     is_new = saved is None or not exists(spec.pki)
     if not is_new:
         store_data.check(spec)
@@ -89,6 +87,7 @@ def prepare(
     if STORE_METRICS_VARIABLE in os.environ:
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, still_running)
+    variables.refuse_overridden(spec, earlier_variables)
     _print_warnings(spec)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
     # Also save the spec if the data directory has moved, since cluster.json records its path.
@@ -177,19 +176,15 @@ def save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> 
         settings.save_credentials(spec)
 
 
-def _restore_saved_variables(spec: ClusterSpec) -> ClusterSpec:
-    """Add the saved variables that configure services to this process's environment.
-
-    The current environment overrides the record of the last start, which overrides cluster.json. A
-    user removes a variable from cluster.json by setting it to "".
-    """
-    settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
-    os.environ.update(settings)
-    for name, value in settings.items():
-        if not value and (spec.machine or name in spec.environment):
-            del os.environ[name]
-    kept = {name: value for name, value in spec.environment.items() if settings[name]}
-    return replace(spec, environment=kept)
+def _with_variables(spec: ClusterSpec) -> ClusterSpec:
+    """Apply the remembered variables, and name those that the user has not given this time."""
+    given = set(os.environ)
+    spec = variables.apply(spec)
+    unnamed = ", ".join(sorted(spec.environment.keys() - given))
+    is_restart = launch.exists(spec)
+    if unnamed and not is_restart:
+        print(f"Remembered variables (an empty value removes one): {unnamed}", flush=True)
+    return spec
 
 
 def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterSpec:

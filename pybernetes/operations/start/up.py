@@ -27,12 +27,14 @@ from pybernetes.cluster import (
     directory_lock,
     forks,
     launch,
+    mounts,
     networks,
     platforms,
     ports,
     preflight,
     run_dir,
     store_data,
+    variables,
 )
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.setting_types import Changes
@@ -145,9 +147,16 @@ def _start_or_update(
     if saved and not request.force:
         require_spare_member(saved)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
+    earlier_variables = spec.environment
     spec, supervisor_pid = _prepare_and_start(spec, saved, request, reserved)
-    with control.reporting_signal(supervisor_pid):
-        wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
+    try:
+        with control.reporting_signal(supervisor_pid):
+            wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
+    except ClusterError:
+        if not launch.exists(spec):  # a variable that made the start fail must not stay
+            with directory_lock.held(spec.data_dir):
+                variables.save_in_spec(spec, earlier_variables)
+        raise
     if saved and saved.nodes > spec.nodes and not spec.max_nodes:
         # The removal starts gRPC threads, after which this process could not fork services.
         surplus = range(spec.nodes + 1, saved.nodes + 1)
@@ -198,7 +207,11 @@ def _update_running_cluster(
         without_changes = replace(request, overrides={}, etcd_content={})
         saved, supervisor_pid = _prepare_and_start(spec=saved, saved=saved, request=without_changes)
         spec = replace(
-            spec, ports=saved.ports, transport=saved.transport, data_version=saved.data_version
+            spec,
+            ports=saved.ports,
+            transport=saved.transport,
+            data_version=saved.data_version,
+            environment=saved.environment,
         )
     # The supervisor may be slow to respond, and `down` must not have to wait for it.
     directory_lock.release(spec.data_dir)
@@ -319,6 +332,8 @@ def _desired_spec(
         # An existing cluster's store member keeps its default name, for which "" stands.
         spec = replace(spec, ports=custom_ports, store_member="" if saved else spec.machine)
         spec = replace(spec, cluster_id=local.new_cluster_id())
+    if saved is None and spec.machine and "mounts" not in overrides:
+        spec = replace(spec, mounts=mounts.WHOLE_HOST)  # the machine is the node
     if saved and saved.machine and saved.api_address != spec.api_address:
         local.require_no_store_peers(saved)
     # Only the process runtime runs the host's programs, and gives rootless pods a network.

@@ -6,7 +6,7 @@ because some or all of them are gone, is found on the host by `remains`.
 
 from pathlib import Path
 
-from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir
+from pybernetes.cluster import cleanup, directory_lock, launch, remains, run_dir, variables
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.pids import is_killed, wait_gone
 from pybernetes.linux.presence import exists
@@ -26,6 +26,7 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             _stop_in_order(spec, remove_pods=remove_pods)
         finally:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
+        variables.save_in_spec(spec)
         launch.forget(spec)
 
 

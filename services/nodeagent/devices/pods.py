@@ -11,7 +11,6 @@ Source: kubelet, pkg/kubelet/cm/dra/manager.go.
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -19,10 +18,8 @@ import msgspec
 from pybernetes.api.core_v1 import Container, Pod, ResourceStatus
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component import yaml_text
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.rules import device_claims
 from pybernetes.uninterrupted import in_thread
@@ -33,6 +30,8 @@ from ..core.devices import cdi
 from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
+from ..volumes.node_paths import own_root_of
+from . import cdi_files
 from .drivers import Driver, Drivers
 from .plugin_socket import PluginSocket
 from .slices import PublishedSlices
@@ -67,10 +66,6 @@ def write_checkpoint(directory: Path, entry: Prepared) -> None:
     replace_file(path, msgspec.json.encode(entry), 0o666)
 
 
-CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
-"""Directories of CDI spec files; the later one takes precedence."""
-
-
 class PodDevices:
     """Prepares DRA claims, once for all their pods, and allocates device plugin devices."""
 
@@ -79,6 +74,7 @@ class PodDevices:
         self._config = config
         self._checkpoint_dir = config.data_dir.absolute() / "devices"
         self._uses_devices = config.runtime != "fake"  # fake containers use no devices
+        self._own_root = own_root_of(config)
         self._runtime_resolves_cdi = config.runtime == "cri"
         self.drivers = Drivers()
         self.drivers.on_driver = self._driver_changed
@@ -172,10 +168,13 @@ class PodDevices:
         edits = cdi.Edits(names=cdi_names)
         if self.plugins.devices:
             await self.plugins.devices.add_edits(pod.metadata.uid, container.name, edits)
-        if not edits.names or self._runtime_resolves_cdi:
+        if not edits.names:
+            return [], edits
+        specs_of_node = await in_thread(cdi_files.of_node, self._own_root)
+        if self._runtime_resolves_cdi and not specs_of_node:  # it reads only the host's files
             return [*dict.fromkeys(edits.names)], edits
-        specs = await in_thread(lambda: list(_cdi_specs()))
-        return [], cdi.edits(edits.names, specs, merged=edits)
+        specs_of_host = await in_thread(cdi_files.of_host)
+        return [], cdi.edits(edits.names, [*specs_of_host, *specs_of_node], merged=edits)
 
     async def release(self, pod_uid: str) -> None:
         """Release the devices of a terminated pod.
@@ -337,18 +336,3 @@ def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
     allocation = claim.status.allocation
     results = allocation.devices.results if allocation is not None else ()
     yield from dict.fromkeys(result.driver for result in results)
-
-
-def _cdi_specs() -> Iterator[Json]:
-    """Yield the parsed CDI spec files. Raises ConfigError for an unreadable one."""
-    for directory in CDI:
-        if not directory.is_dir():
-            continue
-        for path in sorted(directory.iterdir()):
-            if path.suffix in (".json", ".yaml", ".yml"):
-                try:
-                    spec = yaml_text.read(path, strict=False)
-                except ValueError as error:
-                    raise ConfigError(f"{cdi.FAILED}: {path}: {error}") from error
-                if isinstance(spec, dict):
-                    yield spec

@@ -26,6 +26,7 @@ from ..config import Config
 from ..core.pods.environment import ConfigError
 from ..core.volumes import kubelet_dir
 from ..host import public_paths
+from ..volumes import node_root
 
 TIMEOUT_S: Final = 10.0
 # The backoff of a registration: a socket may exist before its plugin listens, or after it exits.
@@ -201,11 +202,13 @@ class Plugins:
     def _host_endpoint(self, endpoint: str) -> str:
         """Return the host's path of the endpoint that a plugin reports.
 
-        A plugin in a pod reports a path below /var/lib/kubelet, which on the host is in the node's
-        data directory. If the socket is not there, the endpoint is returned unchanged.
+        A plugin in a pod reports a path of the node, which on the host is in the node's data
+        directory. If the socket is not there, the endpoint is returned unchanged.
         """
         path = kubelet_dir.on_host(Path(endpoint), self._data_dir)
-        if path == Path(endpoint) or not os.path.exists(path):
+        if path == Path(endpoint) and path.is_absolute():
+            path = self._data_dir / node_root.DIRECTORY / os.path.realpath(path).lstrip("/")
+        if not path.is_relative_to(self._data_dir) or not os.path.exists(path):
             return endpoint
         return f"{self._short_data_dir}/{path.relative_to(self._data_dir)}"
 

@@ -150,19 +150,20 @@ def bind(
     host_log_mounts = []
     data_dir = _data_dir(pod_dir)
     # Of the volumes outside the pod's directory, the cluster owns the dynamically provisioned PVs
-    # (`may_create`). The others, hostPaths and static PVs, belong to the host.
+    # (`may_create`), and those in the node's own root. The others belong to the host.
     outside_pod_dir = [content for content in contents if isinstance(content, Host | Local)]
     provisioned = {
         pv.name: pv.path for pv in outside_pod_dir if isinstance(pv, Local) and pv.may_create
     }
-    on_host = {content.name for content in outside_pod_dir} - provisioned.keys()
+    on_host = {content.name for content in outside_pod_dir if content.is_on_host}
+    on_host -= provisioned.keys()
     sources = _mounts_with_sources(data_dir, container, [*mounts], volume_paths)
     for number, (mount, volume_path) in enumerate(sources):
         source = volume_path
         mount_point = pod_dir / MOUNTS / container / str(number)
-        if source == log_links.root_of(data_dir):
-            # The pod mounts /var/log. Each node has its own version of that directory, so the
-            # entries of the host's real /var/log (`paths.LOGS`) are added as further mounts.
+        if source == log_links.root_of(data_dir) and mount.volume in on_host:
+            # The pod mounts the host's /var/log. Each node has its own version of that directory,
+            # so the entries of the real one (`paths.LOGS`) are added as further mounts.
             host_entries = {entry.name: entry for entry in paths.host_logs(source)}
             if mount.sub_path.partition("/")[0] in host_entries:
                 source = paths.LOGS

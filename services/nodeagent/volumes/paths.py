@@ -49,7 +49,8 @@ def prepare_host_path(content: Host, data_dir: Path) -> Path:
         raise ConfigError(f"{content.type} is an invalid volume type")
     check, description = checks[content.type]
     if not check():
-        raise ConfigError(f"hostPath type check failed: {content.path} is not a {description}")
+        shown = content.node_path or content.path
+        raise ConfigError(f"hostPath type check failed: {shown} is not a {description}")
     return path
 
 
@@ -97,8 +98,9 @@ def prepare_local_path(content: Local) -> Path:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.mkdir(exist_ok=True)
         path.chmod(0o777)  # writable by any container user
+    shown = content.node_path or content.path
     if not exists(path):
-        raise ConfigError(f'path "{path}" does not exist')
+        raise ConfigError(f'path "{shown}" does not exist')
     if content.is_device and not path.is_block_device():
-        raise ConfigError(f'"{path}" is not a block device')
+        raise ConfigError(f'"{shown}" is not a block device')
     return path

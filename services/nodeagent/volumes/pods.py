@@ -16,6 +16,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.engine.host import container_files
 from pybernetes.engine.host.privileges import is_root
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread
 
@@ -79,7 +80,7 @@ class PodVolumes:
         self._config = config
         self._runtime = runtime
         self._recorder = recorder
-        self._node_paths = NodePaths(config)
+        self._node_paths = NodePaths(config, runtime.name)
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers, runtime.owners)
         self.staging = self._csi.staging
@@ -161,6 +162,9 @@ class PodVolumes:
                     raise volume_error(volume, error) from error
 
     async def _warn_of_hidden_paths(self, pod: Pod, declared: Sequence[Content]) -> None:
+        for path in await in_thread(self._node_paths.missed_paths, declared):
+            text = diagnosed_messages.format_host_path_not_mounted(path)
+            self._recorder.event(pod, "Warning", diagnosed_messages.HOST_PATH_NOT_MOUNTED, text)
         for path in await in_thread(self._node_paths.forbidden_paths, declared):
             text = (
                 f"The node's user may not look up {path} on the host, so the pod gets the node's"

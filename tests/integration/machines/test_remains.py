@@ -232,7 +232,7 @@ def test_neighbours_and_the_users_own_things_stay(machine, home):
     until(lambda: sum("/shim/main.py run " in line for line in state(machine)), len(neighbours))
     spared = machine.pids()
     before = state(machine)
-    cluster.run("pybernetes", "up", PROCESS)
+    cluster.run("pybernetes", "up", PROCESS, f"--mount={shared}")
     cluster.load_image()
     machine.run("mkdir", "-p", volumes)
     machine.run("mount", "-t", "tmpfs", "users-volumes", volumes)

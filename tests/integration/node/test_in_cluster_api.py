@@ -1,6 +1,5 @@
 """In-cluster API access from a pod with its ServiceAccount credentials."""
 
-import sysconfig
 from pathlib import Path
 from typing import Any
 
@@ -106,7 +105,7 @@ def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
         "env": [{"name": "PYTHONPATH", "value": "/libraries"}],
         "volumeMounts": [{"name": "libraries", "mountPath": "/libraries", "readOnly": True}],
     }
-    volume = {"name": "libraries", "hostPath": {"path": sysconfig.get_path("platlib")}}
+    volume = {"name": "libraries", "hostPath": {"path": "/libraries"}}
     return run_pod(
         cluster, name, [], serviceAccountName=name, containers=[container], volumes=[volume]
     )

@@ -59,7 +59,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     try:
         for flags in (mounting.MS.PRIVATE, mounting.MS.SHARED):
             mounting.mount("none", top, flags=flags)
-        with running(LocalCluster(top / "c")) as cluster:
+        with running(LocalCluster(top / "c"), f"--mount={','.join(PYTHON)}") as cluster:
             cluster.load(driver_image())
             yield cluster
     finally:

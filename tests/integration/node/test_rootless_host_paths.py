@@ -1,4 +1,4 @@
-"""hostPath volumes that a rootless cluster can or cannot create on the host."""
+"""hostPath volumes that a rootless cluster with `--mount /` can or cannot create there."""
 
 from pathlib import Path
 
@@ -29,7 +29,7 @@ def test_a_path_that_only_root_can_create_is_the_nodes_own_and_outlasts_a_restar
     pyb_factory: Clusters,
 ) -> None:
     with rootless_user() as user:
-        with started(user, pyb_factory) as pyb:
+        with started(user, pyb_factory, "--mount=/") as pyb:
             user.load(app_image())
             output(pyb, pod("writer", "echo kept >/v/offsets", host_path(ROOTS_PATH)))
             (user.home / "closed").mkdir(mode=0o700)

@@ -87,7 +87,8 @@ def started(user: RootlessUser, factory: Clusters, *flags: str) -> Iterator[Pyb]
 @pytest.fixture(scope="module")
 def user() -> Iterator[RootlessUser]:
     with rootless_user() as user:
-        user.up()
+        (user.home / "project").mkdir(0o700)
+        user.up(f"--mount={user.home / 'project'}")
         user.load(app_image())
         yield user
 
@@ -122,7 +123,7 @@ def test_the_last_subordinate_id_serves_all_higher_users(pyb: Pyb, uid: int) -> 
 def test_a_container_with_the_users_own_directory_acts_as_that_user(
     user: RootlessUser, pyb: Pyb
 ) -> None:
-    (project := user.home / "project").mkdir(0o700)
+    project = user.home / "project"
     os.chown(project, NOBODY, NOBODY)
     script = f"id -u; {TOKEN}; touch /v/a /srv/app/a"
     volume = {"hostPath": {"path": str(project)}}

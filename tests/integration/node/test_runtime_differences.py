@@ -70,6 +70,7 @@ def print_mount(path: str) -> str:
     return f"""awk '$5 == "{path}" {{ print $6, $7 }}' /proc/self/mountinfo"""
 
 
+WHOLE_HOST = ("--mount=/",)
 PRIVILEGED = {"privileged": True}
 DEVICES = {
     "created-standard-device": Row(
@@ -347,14 +348,14 @@ def test_exec_fails_on_both_after_a_container_has_removed_its_cgroup(request, si
 
 @pytest.fixture(scope="module")
 def ours(host_directory):
-    with cluster_with_images(_image_archive(), "root") as cluster:
+    with cluster_with_images(_image_archive(), "root", extra_flags=WHOLE_HOST) as cluster:
         yield _run_rows(cluster, ROWS, host_directory)
 
 
 @pytest.fixture(scope="module")
 def containerd(host_directory):
     rows = {name: row for name, row in ROWS.items() if row.containerd}
-    with cluster_with_images(_image_archive(), "cri") as cluster:
+    with cluster_with_images(_image_archive(), "cri", extra_flags=WHOLE_HOST) as cluster:
         yield _run_rows(cluster, rows, host_directory)
 
 

@@ -4,7 +4,6 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
-from pathlib import Path
 
 import pytest
 
@@ -47,7 +46,7 @@ spec:
           command: [python3, -c, {program}]
           resources: {{requests: {{cpu: 100m}}}}
           volumeMounts: [{{name: state, mountPath: /state}}]
-      volumes: [{{name: state, hostPath: {{path: {state}}}}}]
+      volumes: [{{name: state, hostPath: {{path: /state}}}}]
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -108,13 +107,11 @@ def _config(spec: ClusterSpec) -> Config:
 
 
 @pytest.mark.usefixtures("fast_autoscalers")
-async def test_hpa_scales_up_under_load_and_down_when_idle(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+async def test_hpa_scales_up_under_load_and_down_when_idle(cluster: Cluster) -> None:
     with cluster.namespace() as pyb:
-        await pyb.aio.apply(WEB.format(program=json.dumps(WORKER), state=tmp_path))
+        await pyb.aio.apply(WEB.format(program=json.dumps(WORKER)))
         await pyb.aio.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)
-        (tmp_path / "idle").touch()
+        (cluster.spec.data_dir / "nodes/node-1/host-paths/state/idle").touch()
         await pyb.aio.wait(Deployment, "web", lambda web: web.status.replicas == 1)
         hpa = await pyb.aio.get(HorizontalPodAutoscaler, "web")
         assert hpa.status.desired_replicas == 1

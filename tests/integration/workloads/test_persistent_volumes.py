@@ -163,10 +163,10 @@ def test_pod_is_unschedulable_until_its_pvc_exists(pyb: Pyb) -> None:
     pyb.wait(Pod, "early", "Ready")
 
 
-def test_pod_is_scheduled_by_the_node_affinity_of_its_pv(pyb: Pyb, tmp_path: Path) -> None:
+def test_pod_is_scheduled_by_the_node_affinity_of_its_pv(pyb: Pyb) -> None:
     name = f"local-{pyb.namespace}"
     on_node_2 = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
-    local = volume(name, storageClassName=name, local={"path": str(tmp_path)})
+    local = volume(name, storageClassName=name, local={"path": "/mnt"})
     local["spec"]["nodeAffinity"] = {
         "required": {"nodeSelectorTerms": [{"matchExpressions": [on_node_2]}]}
     }

@@ -1,7 +1,6 @@
 """StatefulSets with stock kubectl, and the at-most-one-pod-per-ordinal guarantee."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -139,7 +138,7 @@ while :; do sleep 0.1; done
 
 @pytest.mark.invariant
 def test_statefulset_ordinals_stay_unique_across_controller_kills(
-    pyb: Pyb, pyb_cluster: Cluster, tmp_path: Path
+    pyb: Pyb, pyb_cluster: Cluster
 ) -> None:
     assert pyb_cluster.spec is not None
     processes = LocalCluster.of(pyb_cluster.spec)
@@ -155,12 +154,13 @@ def test_statefulset_ordinals_stay_unique_across_controller_kills(
         manifest = db(podManagementPolicy="Parallel")
         manifest["spec"]["template"]["spec"] |= {
             "containers": [container | {"env": env}],
-            "volumes": [{"name": "place", "hostPath": {"path": str(tmp_path)}}],
+            "volumes": [{"name": "place", "hostPath": {"path": f"/{pyb.namespace}"}}],
         }
         pyb.apply(manifest)
         processes.kill("controller")
         pyb.wait(StatefulSet, "db", is_updated)
-    assert sorted(each.name for each in tmp_path.iterdir()) == ["db-0", "db-1"]
+    place = processes.data_dir / "nodes/node-1/host-paths" / pyb.namespace
+    assert sorted(each.name for each in place.iterdir()) == ["db-0", "db-1"]
 
 
 def is_updated(owner: StatefulSet) -> bool:

@@ -151,7 +151,7 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
             stack.enter_context(loop_disk(disk))
         elif DISK in plan.kinds:
             stack.enter_context(small_disk(disk))
-        up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
+        up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}", f"--mount={witness}")
         if plan.rootless_network:
             up += (f"--rootless-network={plan.rootless_network}",)
         service_faults.run(*up, command=plan.command)

@@ -42,7 +42,11 @@ def run_cases(
 
 @contextmanager
 def cluster_with_images(
-    archive: bytes, mode: str, host: str = "usual", program: Path = PYBERNETES
+    archive: bytes,
+    mode: str,
+    host: str = "usual",
+    program: Path = PYBERNETES,
+    extra_flags: tuple[str, ...] = (),
 ) -> Iterator[LocalCluster]:
     """Run a cluster of one node that has loaded an archive of images."""
     with ExitStack() as stack:
@@ -55,7 +59,7 @@ def cluster_with_images(
             prefix = (*IMITATED, "--only-user-namespaces", *prefix)
         flags = ("--nodes=1", f"--api-port={free_port()}", f"--owner={os.getpid()}")
         stack.callback(run, *prefix, program, "down", "--purge")
-        run(*prefix, program, "up", *user.flags, *flags)
+        run(*prefix, program, "up", *user.flags, *flags, *extra_flags)
         run(*prefix, program, "load", user.home / "images.tar")
         yield LocalCluster(user.home / "data", api_port=0)
 

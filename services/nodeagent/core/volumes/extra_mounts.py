@@ -3,8 +3,11 @@
 import posixpath
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from pybernetes.primitives.dataclass import dataclass
+
+ROOT: Final = Path("/")
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,10 @@ class Host:
     read_only: bool = False
     volume: str = ""
     """The PV's name; empty for an inline volume."""
+    node_path: str = ""
+    """The path that the pod or the PV names, once `path` has been translated to the host's."""
+    is_on_host: bool = True
+    """False once `path` is known to be in the node's own root."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +76,10 @@ class Local:
     """The mount options, if the path is a block device to mount."""
     is_exclusive: bool = False
     """Whether the PV is ReadWriteOncePod."""
+    node_path: str = ""
+    """As in `Host`."""
+    is_on_host: bool = True
+    """As in `Host`."""
 
 
 @dataclass(frozen=True, slots=True)

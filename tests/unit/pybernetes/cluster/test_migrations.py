@@ -127,6 +127,14 @@ def test_a_cluster_that_has_the_new_defaults_hears_nothing(tmp_path, content):
     assert new_defaults.take_notes(spec) == []
 
 
+def test_an_old_cluster_keeps_the_hosts_root_until_the_user_unsets_it(tmp_path):
+    assert old_cluster(tmp_path).mounts == "/:/"
+    migrations.run(tmp_path)
+    save(replace(load(tmp_path), mounts="", data_version=0))
+    migrations.run(tmp_path)
+    assert load(tmp_path).mounts == ""
+
+
 def test_a_new_cluster_takes_no_step(tmp_path):
     spec = ClusterSpec(tmp_path, strict=False)
     save(spec)

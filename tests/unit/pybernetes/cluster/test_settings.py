@@ -20,6 +20,8 @@ def other_value(name):
     default = SETTINGS[name].default
     if name == "kubernetes_version":
         return "1.37"
+    if name == "mounts":
+        return "/host:/node"
     if isinstance(default, bool):
         return not default
     if isinstance(default, str):

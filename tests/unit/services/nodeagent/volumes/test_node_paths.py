@@ -1,4 +1,4 @@
-"""Extra mounts and private host paths."""
+"""Extra mounts and private host paths, on a node with the host's root."""
 
 from pathlib import Path
 
@@ -39,8 +39,9 @@ def test_a_path_is_in_the_deepest_mount_or_on_the_host_or_private(
     node: NodePaths, tmp_path: Path, path: str, located: str, read_only: bool
 ) -> None:
     expected = str(tmp_path / located)
-    assert node.locate(Host("v", path, "")) == Host("v", expected, "", read_only)
-    assert node.locate(Local("v", path)) == Local("v", expected, read_only)
+    for volume in (Host("v", path, ""), Local("v", path)):
+        found = node.locate(volume)
+        assert (found.path, found.read_only) == (expected, read_only)
 
 
 def test_nothing_is_created_in_a_read_only_mount(node: NodePaths) -> None:
@@ -76,7 +77,7 @@ def rootless_node(data_dir: Path, runtime: str = "auto") -> NodePaths:
 @pytest.mark.parametrize("kind", ["", "DirectoryOrCreate", "FileOrCreate"])
 def test_a_rootless_node_keeps_a_path_that_it_cannot_create(kind: str, tmp_path: Path) -> None:
     located = rootless_node(tmp_path).locate(Host("v", UNWRITABLE, kind))
-    assert located == Host("v", f"{tmp_path}/host-paths{UNWRITABLE}", kind)
+    assert located.path == f"{tmp_path}/host-paths{UNWRITABLE}"
 
 
 def test_other_volumes_find_such_a_path_only_once_it_exists(tmp_path: Path) -> None:
@@ -85,7 +86,7 @@ def test_other_volumes_find_such_a_path_only_once_it_exists(tmp_path: Path) -> N
     volumes = [Host("v", UNWRITABLE, "Directory"), Local("v", UNWRITABLE)]
     assert [*map(node.locate, volumes)] == volumes
     Path(private).mkdir(parents=True)
-    assert [*map(node.locate, volumes)] == [Host("v", private, "Directory"), Local("v", private)]
+    assert [node.locate(volume).path for volume in volumes] == [private, private]
 
 
 def test_any_other_path_stays_on_the_host(tmp_path: Path) -> None:
