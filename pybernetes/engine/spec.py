@@ -22,7 +22,7 @@ class Mode(NamedTuple):
     """How a container is isolated. Code checks one of these traits, and not the mode's name.
 
     ROOT has namespaces that the host's root creates, and USER has them inside a user namespace.
-    TRACED emulates them with the tracer. PLAIN is an ordinary process of the host.
+    TRACED emulates them with the tracer. PLAIN is a process of the host, under Landlock alone.
     """
 
     name: str
@@ -128,15 +128,13 @@ class Spec(NamedTuple):
     devices: Mapping[str, str] = {}
     """The host's devices, by the container's path."""
 
-    # --- without layers: what it sees of the host's files ---
+    # --- without layers: what it sees of the host's files (`shim/setup/host_access.py`) ---
     hidden: Sequence[str] = ()
     """Directories that are replaced by empty ones."""
     shared: Sequence[str] = ()
     """Paths inside the hidden directories that stay visible."""
     masked: Sequence[str] = ()
     """Directories with the host's secrets, which are covered at every path that shows them."""
-    public_only: bool = False
-    """Even the container's root can read only world-readable files."""
 
     # --- the paths of namespaces to enter ---
     hostname: str = ""
@@ -155,7 +153,7 @@ class Spec(NamedTuple):
     inside_userns: bool = False
     """The shim is in that namespace already."""
 
-    # --- under the tracer: its addresses ---
+    # --- under the tracer: its addresses and signals ---
     ip: str = ""
     """The address to which the tracer redirects a bind to 0.0.0.0; if empty, it does not."""
     ports: str = ""
@@ -169,6 +167,8 @@ class Spec(NamedTuple):
     """
     private_prefix: str = ""
     """How the ClusterIPs begin that the tracer redirects to 127/8, such as `10.96.`; or empty."""
+    shares_processes: bool = False
+    """Whether it may signal the other containers below the parent directory of `ports`."""
 
     # --- its restrictions ---
     privileged: bool = False

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.linux import landlock
 from pybernetes.primitives.dataclass import dataclass
 from tests.support.paths import ROOT
 
@@ -196,6 +197,11 @@ REQUIREMENTS = {
         "allow loop devices",
         check=lambda: bool(shutil.which("fsfreeze") and _output("losetup", "--find")),
         implies=("root", "mkfs.ext4"),
+        required_in_ci=False,
+    ),
+    "landlock": Requirement(
+        advice="use Linux 5.19 or newer, with Landlock enabled",
+        check=lambda: sys.platform == "linux" and landlock.is_available(),
         required_in_ci=False,
     ),
     "user-namespaces": Requirement(

@@ -200,7 +200,7 @@ async def running(
 ) -> AsyncIterator[Bench]:
     """Start a runtime; remove all its resources on exit.
 
-    The kind `plain` is the rootless process runtime: no namespaces, and addresses in 127/8.
+    The kind `plain` is the rootless process runtime: the host's network, and addresses in 127/8.
     """
     settings = one_node.config(directory, NETWORK, kind)
     clock = SystemClock()

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from pybernetes.linux import capabilities, mounting
+from pybernetes.linux import capabilities, landlock, mounting
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.pids import wait_until_gone
 from pybernetes.uninterrupted import finish, in_thread
@@ -94,9 +94,11 @@ async def run_step(
     """
     mode = workspace.mode
     image = image_tree(layers, workspace.store.owners)
-    if restriction := workspace.store.owners.traced_because:
+    restriction = workspace.store.owners.traced_because
+    if restriction and not landlock.is_available():
         workspace.progress.show_once(
-            f"warning: RUN is not isolated from your files, because {restriction.cause}"
+            "warning: RUN is not isolated from your files, because the kernel lacks Landlock"
+            f" and {restriction.cause}"
         )
     with ExitStack() as cleanup:
         sources = MountSources(workspace, directory, cleanup)

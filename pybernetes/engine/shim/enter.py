@@ -16,7 +16,7 @@ from pybernetes.linux import prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import Spec, Started, describe
-from . import exit_codes, leftovers
+from . import command_server, exit_codes, leftovers
 from .descriptors import Streams
 from .setup import isolation
 from .setup.steps import become_program
@@ -30,16 +30,34 @@ def enter(
     `directory` is the container's. The command is killed when the client disconnects or the
     container exits.
     """
-    spec = Spec.read(directory)._replace(argv=argv, tty=tty)
+    if not command_server.exists(directory):
+        container_pid = Started.read(directory).pid
+        run_command(Spec.read(directory), container_pid, argv, streams, client, tty=tty)
+        return
+    try:
+        command_server.hand_over(directory, argv, streams, client, tty=tty)
+    except OSError as error:  # the container has just exited
+        _refuse(error, streams, client)
+
+
+def run_command(
+    container_spec: Spec,
+    container_pid: int,
+    argv: Sequence[str],
+    streams: Streams,
+    client: socket.socket,
+    *,
+    tty: bool,
+) -> None:
+    """Like `enter`, as the command's parent. `container_pid` is the container's first process."""
+    spec = container_spec._replace(argv=argv, tty=tty)
     if tty:
         spec = spec._replace(env={"TERM": "xterm", **spec.env})
-    container_pid = Started.read(directory).pid
     try:
         container_exit_fd = exit_descriptor(container_pid)
         isolation.prepare_to_join(spec, container_pid)
     except OSError as error:  # the container has just exited
-        _write_error(streams, f"cannot enter the container: {error}")
-        _send_exit_code(client, exit_codes.NOT_ALLOWED)
+        _refuse(error, streams, client)
         return
     # The command may leave background processes behind. A PID namespace or a tracer ends them with
     # the container; without either, this process has to.
@@ -97,6 +115,11 @@ def _watch_background(container_exit_fd: int) -> None:
     exit_if_childless()
     select.select([container_exit_fd], [], [])
     leftovers.end_descendants()
+
+
+def _refuse(error: OSError, streams: Streams, client: socket.socket) -> None:
+    _write_error(streams, f"cannot enter the container: {error}")
+    _send_exit_code(client, exit_codes.NOT_ALLOWED)
 
 
 def _write_error(streams: Streams, text: str) -> None:

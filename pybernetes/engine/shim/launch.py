@@ -16,15 +16,17 @@ import marshal
 import os
 import socket
 from contextlib import suppress
+from functools import partial
 from typing import NamedTuple, NoReturn
 
-from pybernetes.linux import prctl
+from pybernetes.linux import landlock, prctl
 from pybernetes.linux.pids import start_time
 
 from ..spec import PLAIN, Spec, Started, StartError, describe
-from . import exit_codes, leftovers, records
+from . import command_server, exit_codes, leftovers, records
 from .console import READ_BYTES, create_pipes, listen
 from .descriptors import Streams, is_readable, receive, send
+from .enter import run_command
 from .log import now
 from .namespaced.devices import mount_console
 from .setup import cgroups, isolation
@@ -74,7 +76,10 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
     started_at = now()
     # The next step may enter a user namespace, from which a /proc with `hidepid` hides the shim.
     shim_started = start_time(shim_pid) or ""
-    pid, to_child = _fork_first_process(spec, pipes.container_ends)
+    # The socket exists before the record of the start, so that no command can miss the server.
+    has_domain = spec.mode.is_traced and landlock.is_available()
+    commands = command_server.listen(directory) if has_domain and not spec.builder else None
+    pid, to_child = _fork_first_process(spec, pipes.container_ends, commands)
     descriptors["first process"] = to_child.detach()
     if spec.mode == PLAIN:  # neither a PID namespace nor a tracer ends its other processes
         descriptors["tie 1"], descriptors["tie 2"] = leftovers.tie_to_descriptors(pid)
@@ -111,21 +116,27 @@ def _lock_layers(spec: Spec) -> dict[str, int]:
     return locks
 
 
-def _fork_first_process(spec: Spec, pipes: Streams | None) -> tuple[int, socket.socket]:
-    """Return the PID of the child, and the socket to it."""
+def _fork_first_process(
+    spec: Spec, pipes: Streams | None, commands: socket.socket | None
+) -> tuple[int, socket.socket]:
+    """Return the PID of the child, and the socket to it. `commands` is for its command server."""
     to_child, to_shim = socket.socketpair()
     isolation.prepare_to_create(spec)
     pid = os.fork()
     if pid == 0:
         to_child.close()
-        _be_first_process(spec, pipes, to_shim)
+        _be_first_process(spec, pipes, to_shim, commands)
     to_shim.close()
+    if commands is not None:
+        commands.close()
     for descriptor in pipes or ():
         os.close(descriptor)
     return pid, to_child
 
 
-def _be_first_process(spec: Spec, pipes: Streams | None, to_shim: socket.socket) -> NoReturn:
+def _be_first_process(
+    spec: Spec, pipes: Streams | None, to_shim: socket.socket, commands: socket.socket | None
+) -> NoReturn:
     """In the child: set up the container and exec its program, or send the error to the shim."""
 
     def open_streams() -> Streams:
@@ -138,8 +149,13 @@ def _be_first_process(spec: Spec, pipes: Streams | None, to_shim: socket.socket)
         send(to_shim, TERMINAL, master)
         return peer, peer, peer
 
+    def start_command_server() -> None:
+        if commands is not None:
+            command_spec = spec._replace(cgroups=())  # a command inherits them from the server
+            command_server.start(commands, partial(run_command, command_spec, os.getpid()))
+
     try:
-        become_program(spec, open_streams=open_streams)
+        become_program(spec, open_streams=open_streams, on_confined=start_command_server)
     except Exception as error:  # only the shim can report it, even if it is a bug
         to_shim.sendall(describe(error).encode())
     finally:

@@ -22,7 +22,6 @@ from . import protocol, shared_namespaces
 from .descriptors import STANDARD_STREAMS, receive
 from .enter import enter
 from .namespace_probe import probe
-from .namespaced import host_secrets
 from .protocol import LENGTH, OK
 from .run import run
 from .setup import inherited
@@ -35,7 +34,6 @@ def serve() -> None:
     inherited.forget_shell()
     prctl.set_name("pybernetes-shim")
     # What all forks need is computed here, because a fork copies each page that it touches.
-    host_secrets.can_mask()  # called only to cache its result for the forks
     argv_memory = _find_argv_memory()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
     # A collection in a fork would write to the shared pages, and thereby copy them.

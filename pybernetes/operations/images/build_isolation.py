@@ -14,11 +14,8 @@ from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.images.layer_kinds import is_machine_root
 from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
 from pybernetes.linux import mounting, namespaces
-from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
+from pybernetes.machinery.host_restrictions import Restriction
 
-ONE_USER_ID = Restriction(
-    "a rootless cluster that uses the host's programs or network has only one user ID", USE_FULL
-)
 UNMAPPED = Restriction(
     "newuidmap cannot map subordinate IDs for this user", "check /etc/subuid and /etc/subgid"
 )
@@ -53,8 +50,6 @@ def _restriction_of_real_owners(cluster: ClusterSpec | None) -> Restriction | No
         return restriction
     if restriction := host_isolation.user_id_restriction(cluster):
         return restriction
-    if cluster and not cluster.is_rootless_full:
-        return ONE_USER_ID
     # A process cannot leave a user namespace, so `succeeds` tries it in a forked child.
     if not namespaces.succeeds(_enter_user_namespace):
         return UNMAPPED

@@ -7,6 +7,7 @@ import uuid
 import pytest
 
 from pybernetes.cluster.spec import ClusterSpec, save
+from pybernetes.linux import landlock
 from tests.support.builds import images
 from tests.support.builds.contexts import base
 from tests.support.builds.projects import project_in
@@ -81,7 +82,8 @@ def test_an_edit_reaches_a_pod_and_survives_a_restart_and_a_prune(project, is_fu
     project.write(APPLICATION)
     (message := project.context / "message").write_text("one\n")
     first = project.run("build", "-t", "shop:dev", project.context)
-    assert ("RUN is not isolated from" in first) == (mode == "traced" or not is_full)
+    is_unconfined = mode == "traced" and not landlock.is_available()
+    assert ("RUN is not isolated from" in first) == is_unconfined
     assert output_of_pod(project, "one").endswith(SHOWN + "one\n" if is_full else "same\none\n")
 
     before = message.stat()

@@ -44,10 +44,8 @@ async def leave(bench: Bench, sessions: Sessions, script: str, stdin: bytes, *, 
                 has_printed.set()
 
 
-async def test_command_gets_all_input_and_ends_only_with_its_container(
-    bench: Bench, tmp_path: Path
-) -> None:
-    file = tmp_path / "size" if bench.kind == "plain" else "/dev/shm/size"
+async def test_command_gets_all_input_and_ends_only_with_its_container(bench: Bench) -> None:
+    file = "/dev/shm/size"
     # The task group ends only when every session has.
     async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as tasks:
         script = f"echo on; size=$(wc -c); head -c 200000 /dev/zero && echo $size > {file}"

@@ -17,7 +17,9 @@ import pytest
 from pybernetes.services.nodeagent.core.pods.security import Security
 from pybernetes.services.nodeagent.host import private_dirs
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
+from tests.support.rootless_user import rootless_user
 from tests.support.runtime_bench import running
+from tests.support.unprivileged import IMITATED
 
 from .test_rootless_runtime import as_non_root
 
@@ -28,7 +30,6 @@ mount -t overlay root -o xino=on,lowerdir=/,upperdir=upper,workdir=work root
 for each in proc sys dev; do mount --rbind /$each root/$each; done
 cd root; mkdir old; PATH=$PATH:/usr/sbin pivot_root . old; umount --lazy /old; exec "$@"
 """
-ALWAYS_HIDDEN = {"own", "own-node", "other", "in-project", "kube", "ssh", "through-proc"}
 
 
 def write(path: Path, text: str = "secret") -> Path:
@@ -57,9 +58,12 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
         "own-node": write(top / "own/nodes/node/volumes/other-pod/token"),
         "other": cluster(top / "elsewhere/other"),
         "in-project": cluster(project / ".pybernetes"),
+        "private-in-project": write(project / "deploy/.env"),
+        "document": write(home / "Downloads/key.json"),
         "kube": write(home / ".kube/config"),
         "ssh": write(home / ".ssh/id_ed25519"),
     }
+    secrets["private-in-project"].chmod(0o600)
     (top / "volume").mkdir()
     mounts = [BoundMount(str(top / "volume"), "/mnt")] if has_volume else []
     async with running(kind, top / "own/nodes") as bench:
@@ -68,12 +72,19 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
         await bench.start_until_output(WAIT, name="neighbour", env={"TOKEN": "secret"})
         neighbour = (await bench.runtime.inspect(bench.uid)).newest("neighbour").pid
         secret_paths = " ".join(map(str, secrets.values()))  # naming a path must not reveal it
-        await bench.start_until_output(f": {project} {top} {secret_paths}; {WAIT}", mounts=mounts)
+        naming = f": {script} {home} {top} {secret_paths}; {WAIT}"
+        await bench.start_until_output(naming, mounts=mounts)
         secrets["later-in-project"] = cluster(project / "later")
         secrets["through-proc"] = Path(f"/proc/{os.getpid()}/root{secrets['own']}")
         secrets["neighbour"] = Path(f"/proc/{neighbour}/environ")
         commands = (f"grep -qs secret {path} && echo {name}" for name, path in secrets.items())
         readable = await bench.command("; ".join(commands))
+        writing = f"echo >{script}; rm {project}/greeting.py; echo >{home}/new; echo >{top}/new"
+        await bench.command(f"({writing}) 2>/dev/null")
+        assert await bench.command('f=$(mktemp); echo own >"$f"; cat "$f"') == ["own"]
+    assert script.read_text().startswith("import")
+    existing = [path.exists() for path in (project / "greeting.py", home / "new", top / "new")]
+    assert existing == [True, False, False]
     return {"output": output, "read": readable}
 
 
@@ -131,8 +142,29 @@ def test_rootless_pods_cannot_read_existing_clusters(has_volume: bool) -> None:
 
 
 @pytest.mark.needs("root")
-def test_plain_runtime_as_root_hides_existing_clusters() -> None:
-    assert ALWAYS_HIDDEN.isdisjoint(run_observer("plain", rootless=False, has_volume=False))
+def test_with_subordinate_ids_even_a_cluster_created_later_is_hidden() -> None:
+    with rootless_user() as user:
+        with_ranges = user.prefix[: user.prefix.index("setpriv")]
+        readable = run_observer("plain", rootless=True, has_volume=False, wrapper=with_ranges)
+    assert readable == (["later-in-project"] if is_on_overlay() else [])
+
+
+@pytest.mark.needs("root")
+def test_on_the_hosts_network_root_hides_as_much() -> None:
+    readable = run_observer("plain", rootless=False, has_volume=False)
+    assert readable == (["later-in-project"] if is_on_overlay() else [])
+
+
+@pytest.mark.needs("root", "setpriv", "libseccomp", "landlock")
+@pytest.mark.parametrize("rootless", [False, True])
+def test_the_tracer_hides_even_a_cluster_created_later(rootless: bool) -> None:
+    assert run_observer("plain", rootless=rootless, has_volume=rootless, wrapper=IMITATED) == []
+
+
+@pytest.mark.needs("root", "setpriv", "libseccomp", "landlock")
+def test_without_ptrace_landlock_hides_existing_clusters() -> None:
+    wrapper = (*IMITATED, "--no-ptrace")
+    assert run_observer("plain", rootless=True, has_volume=False, wrapper=wrapper) == []
 
 
 @pytest.mark.needs("root")
@@ -159,7 +191,7 @@ async def test_container_root_reads_only_world_readable_files(tmp_path: Path) ->
 
 @pytest.mark.needs("root")
 async def test_non_root_container_cannot_run_a_private_program(tmp_path: Path) -> None:
-    security = Security(privileged=True)  # so that only the file's mode protects it
+    security = Security(privileged=True)
     with tempfile.TemporaryDirectory(dir="/var/lib") as directory:
         os.chmod(directory, 0o755)
         program = shutil.copy("/bin/sh", directory)

@@ -25,9 +25,7 @@ async def main(directory):
     async with running("plain", directory) as bench:
         await bench.sandbox()
         plain = await bench.run("echo x > /tmp/written-by-a-pod; id -u")
-        host_file = pathlib.Path("/tmp/written-by-a-pod")
-        unconfined = host_file.exists() and plain
-        host_file.unlink()
+        assert not pathlib.Path("/tmp/written-by-a-pod").exists()
         read_only = [BoundMount(str(volume), "/etc/ssl/own", read_only=True)]
         restricted = Security(seccomp=RUNTIME_DEFAULT, read_only_root=True)
         as_root = await bench.run(COMMAND, mounts=[BoundMount(str(volume), "/etc/ssl/own")])
@@ -39,7 +37,7 @@ async def main(directory):
             await bench.run("true", security=Security(privileged=True))
         except StartError as error:
             refused = str(error)
-        print(json.dumps([unconfined, as_root, command, refused]))
+        print(json.dumps([plain, as_root, command, refused]))
 
 with tempfile.TemporaryDirectory() as name:
     asyncio.run(main(pathlib.Path(name)))
@@ -101,7 +99,7 @@ def test_rootless_containers_support_volumes_and_run_as_user() -> None:
     assert run.returncode == 0, run.stderr
     plain, as_root, command, error = json.loads(run.stdout)
     assert error.startswith("privileged is not supported on a rootless node, because")
-    assert plain == [str(os.getuid() or NOBODY)]
+    assert plain == ["0"]
     assert as_root == ["0", "0", "hello", "/proc/1"]
     error = command.pop(3)
     assert "Read-only file system" in error

@@ -1,18 +1,15 @@
 """Hides the host's secrets from containers that run on the host's files.
 
-There are two means: a "mask" covers a directory with an empty tmpfs, and a "public" view shows only
-the world-readable files.
+There are two means: a "public" view shows only world-readable files, and a "mask" covers a path.
 """
 
+import errno
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
 
-from pybernetes.linux import namespaces, users
-from pybernetes.linux.mounting import MS, change, mount, mount_overlay, opened
-
-from ...spec import Spec
+from pybernetes.linux import users
+from pybernetes.linux.mounting import MS, copy_mount, mount, mount_overlay, opened, put_mount
 
 UNUSED_UID = 65535
 """A UID that no user has, unlike that of `nobody`."""
@@ -27,6 +24,9 @@ def mount_public(source: str, directory: str) -> str:
     who owns nothing, so root of a container cannot read private files through it, including those
     created later. `directory` is a new one on a tmpfs. Raises OSError.
     """
+    unused_uid = min(UNUSED_UID, *users.last_ids())
+    if unused_uid == 0:
+        raise OSError(errno.EINVAL, "this user namespace has only one user")
     for name in ("empty", "public"):
         os.makedirs(f"{directory}/{name}")
     # The directories are passed as open descriptors, since that user could not traverse their
@@ -34,7 +34,7 @@ def mount_public(source: str, directory: str) -> str:
     with opened(source) as top, opened(f"{directory}/empty") as bottom, opened(directory) as parent:
         with suppress(PermissionError):  # this user namespace has no groups
             os.setgroups([])
-        users.set_owner(UNUSED_UID)
+        users.set_owner(unused_uid)
         try:
             mount_overlay([top, bottom], f"{parent}/public", MS.RDONLY)
         finally:
@@ -42,7 +42,7 @@ def mount_public(source: str, directory: str) -> str:
     return f"{directory}/public"
 
 
-def mask(directories: Sequence[str]) -> list[str]:
+def mask(directories: Iterable[str]) -> list[str]:
     """Cover each path that is a real directory with an empty tmpfs, and return these paths."""
     visible = [path for path in directories if os.path.isdir(path) and not os.path.islink(path)]
     for path in visible:
@@ -54,23 +54,8 @@ def mask(directories: Sequence[str]) -> list[str]:
     return visible
 
 
-def is_masked_only(spec: Spec) -> bool:
-    """Return whether a container has masks, but otherwise the host's files and processes."""
-    return not spec.mode.has_namespaces and bool(spec.masked) and can_mask()
-
-
-def mask_in_new_namespace(directories: Sequence[str]) -> None:
-    """Mask directories in a new mount namespace, for a container that `is_masked_only`."""
-    if os.geteuid() != 0:
-        # Without root, mounting needs a new user namespace. That also keeps the container from
-        # inspecting the processes outside.
-        users.enter(os.geteuid(), os.getegid())
-    namespaces.unshare(namespaces.MOUNT)
-    change("/", MS.REC | MS.SLAVE)  # so that the masks do not propagate to the host
-    mask(directories)
-
-
-@cache
-def can_mask() -> bool:
-    """Return whether the kernel allows `mask_in_new_namespace`, by trying it in a fork."""
-    return namespaces.succeeds(lambda: mask_in_new_namespace(["/tmp"]))
+def mask_files(paths: Iterable[str]) -> None:
+    """Cover each file with a disabled device, which not even root can open."""
+    for path in paths:
+        with suppress(FileNotFoundError):  # it was just removed, or is below a directory's mask
+            put_mount(copy_mount(os.devnull, MS.RDONLY | MS.NODEV), path)

@@ -44,6 +44,8 @@ def enter_new_root(spec: Spec) -> None:
         kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
         kernel_files.mount_cgroups(spec, host_mounts)
         devices.mount_dev(spec, dev_entries)
+        if host_parts:
+            host_files.mask_private_files(host_parts)
         if spec.masked_proc and not spec.privileged:
             kernel_files.mask()
         with _as_container_root(spec):

@@ -10,16 +10,14 @@ import base64
 import os
 from collections.abc import Sequence
 
-from pybernetes.linux import capabilities, landlock, prctl, seccomp_bpf
+from pybernetes.linux import capabilities, prctl, seccomp_bpf
 
 from ...spec import Spec, StartError
-from ..namespaced import host_secrets
 
 APPARMOR_ATTRIBUTE = "/proc/self/attr/apparmor/exec"
 SHARED_LSM_ATTRIBUTE = "/proc/self/attr/exec"
 """What a kernel has instead if it cannot stack security modules."""
 OVERRIDING_CAPABILITIES = frozenset({capabilities.DAC_OVERRIDE, capabilities.DAC_READ_SEARCH})
-INSPECTING_CAPABILITIES = frozenset({capabilities.SYS_PTRACE, capabilities.SYS_ADMIN})
 
 
 def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
@@ -31,10 +29,9 @@ def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
         _load_seccomp(spec)
     if spec.capabilities is None or is_nested:
         return
-    if spec.mode.has_namespaces:
+    # If the node itself runs in an unprivileged container, it may lack CAP_SETPCAP to drop any.
+    if spec.mode.has_namespaces or _is_root_with_setpcap():
         capabilities.keep_after_exec(spec.capabilities)
-    elif os.geteuid() == 0:
-        _limit_root_without_namespaces(spec, spec.capabilities)
 
 
 def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
@@ -92,17 +89,8 @@ def _request_apparmor_profile(profile: str) -> None:
             raise StartError(f"the AppArmor profile {profile} is not loaded") from None
 
 
-def _limit_root_without_namespaces(spec: Spec, allowed: Sequence[int]) -> None:
-    """Limit the capabilities of a container that runs as root among the host's processes.
-
-    It may have masks (see `host_secrets`).
-    """
-    is_masked = host_secrets.is_masked_only(spec)
-    # If the node itself runs in an unprivileged container, it may lack CAP_SETPCAP to drop any.
-    if is_masked or capabilities.SETPCAP in capabilities.bounding_set():
-        capabilities.keep_after_exec(allowed)
-    if is_masked and INSPECTING_CAPABILITIES.isdisjoint(allowed):
-        landlock.forbid_inspecting_others()  # or /proc/PID/root would lead around the masks
+def _is_root_with_setpcap() -> bool:
+    return os.geteuid() == 0 and capabilities.SETPCAP in capabilities.bounding_set()
 
 
 def _seccomp_needs_privileges(spec: Spec) -> bool:

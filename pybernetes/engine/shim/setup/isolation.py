@@ -13,7 +13,6 @@ import socket
 from pybernetes.linux import namespaces, users
 
 from ...spec import Spec
-from ..namespaced import host_secrets
 from ..namespaced.root import enter_new_root
 
 JOINED_BY_CHILD = ("cgroup", "ipc", "uts", "net", "mnt")
@@ -36,16 +35,14 @@ def prepare_to_create(spec: Spec) -> None:
 
 def create(spec: Spec) -> None:
     """In the child: enter the shared namespaces, and create the container's own, with its root."""
-    if spec.mode.has_namespaces:
-        for namespace_path in (spec.netns, spec.ipcns):
-            if namespace_path:
-                namespaces.enter(namespace_path)
-        namespaces.unshare(_unshare_flags(spec))
-        socket.sethostname(spec.hostname)
-        enter_new_root(spec)
-    elif host_secrets.is_masked_only(spec):
-        # The container is not isolated, but some files of the host must be hidden from it.
-        host_secrets.mask_in_new_namespace(spec.masked)
+    if not spec.mode.has_namespaces:
+        return
+    for namespace_path in (spec.netns, spec.ipcns):
+        if namespace_path:
+            namespaces.enter(namespace_path)
+    namespaces.unshare(_unshare_flags(spec))
+    socket.sethostname(spec.hostname)
+    enter_new_root(spec)
 
 
 def _unshare_flags(spec: Spec) -> int:
@@ -60,7 +57,7 @@ def _unshare_flags(spec: Spec) -> int:
 
 def prepare_to_join(spec: Spec, container_pid: int) -> None:
     """In the parent: enter a container's user and PID namespaces. Raises OSError."""
-    if not _may_have_namespaces(spec):
+    if not spec.mode.has_namespaces:
         return
     # Enter the user namespace that owns the container's mounts. The container's main process may
     # itself be in a nested user namespace, which does not own them.
@@ -75,7 +72,7 @@ def prepare_to_join(spec: Spec, container_pid: int) -> None:
 
 def join(spec: Spec, container_pid: int) -> None:
     """In the child: enter a container's other namespaces. Raises OSError."""
-    if not _may_have_namespaces(spec):
+    if not spec.mode.has_namespaces:
         return
     for kind in JOINED_BY_CHILD:  # the mounts come last, because they hide the host's /proc
         if not _shares_namespace(container_pid, kind):
@@ -88,14 +85,6 @@ def open_user_namespace(spec: Spec) -> int | None:
     It is opened early, because its path is out of reach by the time that the child enters it.
     """
     return os.open(spec.userns, os.O_RDONLY) if spec.userns else None
-
-
-def _may_have_namespaces(spec: Spec) -> bool:
-    """Return whether the container may have namespaces, if only one that hides host files.
-
-    Where the kernel forbids namespaces, /proc/PID/ns may be unreadable.
-    """
-    return spec.mode.has_namespaces or host_secrets.can_mask()
 
 
 def _shares_namespace(pid: int, kind: str) -> bool:

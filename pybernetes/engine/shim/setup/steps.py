@@ -23,16 +23,21 @@ from ...container_user import with_home, with_resolved_user
 from ...spec import Spec
 from ..descriptors import Streams
 from ..terminal import set_controlling_terminal
-from . import cgroups, confinement, inherited, isolation, program, switch_user
+from . import cgroups, confinement, host_access, inherited, isolation, program, switch_user
 
 
 def become_program(
-    spec: Spec, *, open_streams: Callable[[], Streams], container_pid: int | None = None
+    spec: Spec,
+    *,
+    open_streams: Callable[[], Streams],
+    container_pid: int | None = None,
+    on_confined: Callable[[], None] = lambda: None,
 ) -> NoReturn:
     """Set this process up, and replace it with the spec's program. Raises StartError, OSError.
 
     `container_pid` is the first process of the container to join; None creates the container.
-    `open_streams` is called inside the container's namespaces.
+    `open_streams` is called inside the container's namespaces. For a traced container,
+    `on_confined` is called in its Landlock domain, before tracing starts.
     """
     # 1. Leave the shim. The cgroups come first, so that they account for all that follows.
     cgroups.join(spec, container_pid)
@@ -50,7 +55,9 @@ def become_program(
     if spec.mode.is_traced:
         from ..traced import tracer  # few hosts need it
 
-        tracer.enter(spec, container_pid or os.getpid())
+        tracer.enter(spec, container_pid or os.getpid(), on_confined)
+    elif spec.hidden and not spec.mode.has_mounts:
+        spec = host_access.confine_plain(spec, is_command=container_pid is not None)
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
     inherited.reset_signals()
     if spec.tty:

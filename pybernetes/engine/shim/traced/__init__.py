@@ -1,6 +1,8 @@
 """Runs a container where the host forbids namespaces, by rewriting its system calls.
 
-This isolates nothing: it gives a cooperating program the files, user and addresses that it expects.
+The tracer gives a program the files, user and addresses that it expects. It stops accidents, but a
+program can get around it, unless the kernel has Landlock.
+
 A seccomp filter stops a thread at each call that names a file, a user or an address, and lets all
 others run at full speed. The tracer, which is the parent of the container's first process, then
 answers the call itself, or changes its arguments and restores them when it returns.
@@ -8,6 +10,7 @@ answers the call itself, or changes its arguments and restores them when it retu
 The mechanism, in the order in which to read it:
 
     tracer.py        starts the tracer's process
+    confinement.py   restricts it and the container with Landlock
     call_filter.py   chooses the calls at which a thread stops
     stops.py         handles each stop; `states.py` has its state machine
     calls/           has a handler for each call, which returns one of `actions.py`

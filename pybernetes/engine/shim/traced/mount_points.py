@@ -11,11 +11,13 @@ that the container's start has created.
 import errno
 import os
 import stat
+from contextlib import suppress
 
 from pybernetes.linux import ownership_records
 from pybernetes.linux.ownership_records import Ownership
 
 from ...spec import Mount, Spec
+from ..setup.host_access import TEMPORARY_DIRECTORIES
 from ..setup.layout import depth_of, lay_out
 from .layers import link_or_copy
 from .root import ROOT_PATH, SHARED_WITH_HOST, Root
@@ -25,6 +27,8 @@ ATOMIC_VERSION_PREFIX = "/.."
 
 Each version is a directory whose name starts with `..`, and the next update deletes it.
 """
+COVERS = b"/covers"
+"""The part of the scratch directory with the replacements for directories of the host."""
 
 
 def build_root(spec: Spec, container_pid: int) -> Root:
@@ -39,10 +43,54 @@ def build_root(spec: Spec, container_pid: int) -> Root:
         if os.path.lexists(path):
             _create_path(root, os.fsdecode(path), is_directory=os.path.isdir(path))
         root.add_mount(path, path)
-    if spec.layers:
+    if spec.hidden:
+        _hide_host_files(root, spec)
+    if spec.layers or spec.hidden:
         _mount_shared_memory(root, spec)
     lay_out(spec, _TracedRoot(spec, root))
+    # Only now, because `lay_out` refuses to create a mount point in a read-only mount.
+    for path, source in root.mounts.items():
+        is_cover = source.startswith(root.scratch + COVERS)
+        if path in root.host_mounts or (is_cover and spec.read_only_root):
+            root.set_read_only(path, read_only=True)
     return root
+
+
+def _hide_host_files(root: Root, spec: Spec) -> None:
+    """Apply the hidden, shared and masked paths of a container without an image."""
+    root.host_mounts.add(ROOT_PATH)
+    for directory in spec.hidden:
+        _cover(root, _create_path(root, directory, is_directory=True))
+    for directory in TEMPORARY_DIRECTORIES:
+        host_path = root.resolve_for_set_up(directory).host_path
+        if root.is_container_start and host_path.startswith(root.scratch):
+            _record_root_as_owner(host_path, mode=stat.S_IFDIR | 0o1777)
+    for path in spec.shared:
+        _share(root, path)
+    for directory in spec.masked:
+        file = root.resolve_for_set_up(directory)
+        if file.exists:
+            _cover(root, file.path)
+
+
+def _share(root: Root, path: str) -> None:
+    """Show a path of the host inside a hidden directory."""
+    if os.path.islink(path):
+        parent = _create_path(root, os.path.dirname(path), is_directory=True)
+        link = root.on_host(parent + b"/" + os.fsencode(os.path.basename(path)))
+        with suppress(FileExistsError):  # it is visible anyway, or the container's start made it
+            os.symlink(os.readlink(path), link)
+    elif os.path.exists(path):
+        root.host_mounts.add(_mount(root, path, path))
+
+
+def _cover(root: Root, directory: bytes) -> None:
+    """Replace a directory of the host, given as a resolved path, by an empty one."""
+    if root.mount_point_of(directory) not in root.host_mounts:
+        return
+    empty_directory = root.scratch + COVERS + directory
+    os.makedirs(empty_directory, exist_ok=True)
+    root.add_mount(directory, empty_directory)
 
 
 class _TracedRoot:
@@ -103,14 +151,17 @@ def _mount_shared_memory(root: Root, spec: Spec) -> None:
     _mount(root, "/dev/shm", directory)
 
 
-def _mount(root: Root, target: str, source: str, *, read_only: bool = False) -> None:
+def _mount(root: Root, target: str, source: str, *, read_only: bool = False) -> bytes:
+    """Add a mount, and return its resolved mount point."""
     mount_point = _create_path(root, target, is_directory=os.path.isdir(source))
     real_source = os.fsencode(os.path.realpath(source)).rstrip(b"/")
     root.add_mount(mount_point, real_source, read_only=read_only)
+    return mount_point
 
 
 def _create_path(root: Root, container_path: str, *, is_directory: bool) -> bytes:
     """Create a path of the container with its parents, and return it resolved."""
+    _cover_private_parent(root, container_path)
     file = root.resolve_for_set_up(container_path)
     if file.exists:
         return file.path
@@ -133,6 +184,16 @@ def _create_path(root: Root, container_path: str, *, is_directory: bool) -> byte
             os.close(os.open(host_path, os.O_CREAT, 0o644))
             _record_root_as_owner(host_path, mode=stat.S_IFREG | 0o644)
     return file.path
+
+
+def _cover_private_parent(root: Root, container_path: str) -> None:
+    """Keep a path usable that lies in a private directory of the host, by covering that."""
+    parent = ""
+    for name in container_path.split("/")[1:-1] if root.host_mounts else ():
+        parent += f"/{name}"
+        directory = root.resolve_for_set_up(parent)
+        if directory.exists and root.is_private(directory.path, directory.status):
+            _cover(root, directory.path)
 
 
 def _record_root_as_owner(host_path: bytes, *, mode: int) -> None:

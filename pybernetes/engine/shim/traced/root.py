@@ -24,6 +24,7 @@ from stat import S_ISDIR, S_ISLNK, S_ISREG, S_IXGRP, S_IXOTH
 from pybernetes.linux.capabilities import DAC_OVERRIDE
 from pybernetes.linux.mounting import AT_FDCWD
 
+from ..setup.host_access import is_public
 from .actions import failure
 from .files import DELETED_SUFFIX, ResolvedFile
 from .program_copies import ProgramCopies
@@ -74,6 +75,8 @@ class Root:
         self.refusals = Refusals(self.scratch)
         self.mounts: dict[bytes, bytes] = {}
         """The source on the host of each mount point."""
+        self.host_mounts: set[bytes] = set()
+        """The mount points that show the host's own files, of which only the public ones."""
         self.overlapping_mounts: set[bytes] = set()
         """The mount points with files that another mount shows too."""
         self._mount_points_by_source = {ROOT_PATH: ROOT_PATH}
@@ -89,6 +92,7 @@ class Root:
             if overlaps and other_mount_point != ROOT_PATH:
                 self.overlapping_mounts |= {other_mount_point, mount_point}
         self.mounts[mount_point] = source
+        self.host_mounts.discard(mount_point)  # a volume may replace one of them
         self.set_read_only(mount_point, read_only=read_only)
         # If two mounts show the same files, a read-only one must not win the reverse lookup.
         is_mounted_already = _longest_prefix(self._mount_points_by_source, source) != ROOT_PATH
@@ -115,6 +119,10 @@ class Root:
     def mount_point_of(self, path: bytes) -> bytes:
         """Return the mount point that a resolved path is in."""
         return _longest_prefix(self.mounts, path)
+
+    def is_private(self, path: bytes, status: os.stat_result) -> bool:
+        """Return whether a resolved path is a file of the host that the container must not use."""
+        return not is_public(status.st_mode) and self.mount_point_of(path) in self.host_mounts
 
     def on_host(self, path: bytes) -> bytes:
         """Return the host's name for a resolved path."""
@@ -219,6 +227,9 @@ class Root:
                     raise
                 status = None
                 continue
+            # The set-up, which has no process yet, covers such a path if a mount point is below it.
+            if self.host_mounts and thread.pid and self.is_private(path, status):
+                raise failure(errno.EACCES)
             if S_ISDIR(status.st_mode):
                 continue
             if S_ISLNK(status.st_mode) and follows_this_name:

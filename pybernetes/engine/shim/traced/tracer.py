@@ -6,6 +6,8 @@ of the next:
     for a container:   shim -> tracer -> first process
     for a command:     shim -> relay -> tracer -> command
 
+With Landlock, a fork of the container's command server takes the place of a command's shim.
+
 A container's tracer passes signals on to the first process and exits with it, and the kernel then
 kills the other processes. A command's tracer must stay for the command's background processes,
 until the container exits. So the shim waits for a relay, which exits as soon as the command has.
@@ -17,6 +19,7 @@ import os
 import select
 import signal
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import NoReturn
 
@@ -29,6 +32,7 @@ from ..descriptors import STANDARD_STREAMS
 from . import ptrace
 from .call_filter import compile_filter
 from .calls.table import handlers_by_number
+from .confinement import confine
 from .mount_points import build_root
 from .processors import CPU, MACHINE, PROCESSORS
 from .stops import Handlers, StopLoop
@@ -64,17 +68,19 @@ def is_allowed() -> bool:
     return MACHINE in PROCESSORS and namespaces.succeeds(try_tracing)
 
 
-def enter(spec: Spec, container_pid: int) -> None:
+def enter(spec: Spec, container_pid: int, on_confined: Callable[[], None] = lambda: None) -> None:
     """Fork, and return in the traced child, which is root of the container. Raises StartError.
 
     `container_pid` is the tracer of the container's first process, which stands in for PID 1.
-    To start a container, pass the caller's own PID.
+    To start a container, pass the caller's own PID; `on_confined` is then called before the fork.
     """
     root = build_root(spec, container_pid)
     handlers = handlers_by_number(root, spec)
     # The tracer and its tracees may inspect each other only with the same capabilities.
     capabilities.keep_now(spec.capabilities or ())
     if root.is_container_start:
+        confine(root, spec)
+        on_confined()
         _become_tracee(handlers)
     else:
         _become_tracee(handlers, container_tracer_pid=container_pid)

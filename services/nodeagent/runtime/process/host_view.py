@@ -1,13 +1,13 @@
 """Decides which of the host's files a container without an image sees.
 
-Such a container runs on the host's file system, with three kinds of exceptions, which
-`pybernetes.engine` mounts:
+Such a container reads the host's world-readable files, and its writes never reach them.
+`pybernetes.engine` enforces that, with three lists of paths:
 
 - *Hidden* directories are replaced by empty ones: homes, temporary directories and /run.
 - *Shared* roots are made visible again inside those. They are the projects that the container
   needs: those of the agent's own Python, PATH and working directory, and those that its command,
   environment or working directory name.
-- *Masked* paths are never visible: clusters' data directories and the user's credentials.
+- *Masked* paths are never visible: clusters' data directories, wherever they are.
 
 A *closed* directory is one that other users cannot enter. A *barrier* is a hidden directory, a home
 or a closed directory on the way to a path. A *private* directory holds a cluster's or a node's
@@ -17,7 +17,8 @@ What is shared is normally the entry just below the innermost barrier. For a com
 
     /home/ann/shop/src/main.py      /home/ann/shop is shared
     /home/ann/.pyenv/shims/python   /home/ann/.pyenv is shared, since it is one of TOOLCHAINS
-    /home/ann/.config/app.yaml      nothing is shared: a pod may not ask for other dot directories
+    /home/ann/.config/app.py        nothing is shared: a pod may not ask for other dot directories
+    /home/ann/Downloads/key.json    nothing is shared: in a home, a pod may ask only for programs
     /usr/bin/env                    nothing needs sharing, since there is no barrier
 """
 
@@ -46,18 +47,6 @@ TEMP_DIRS: Final = (Path("/tmp"), Path("/var/tmp"))
 RUN: Final = Path("/run")
 HOMES_DIR = Path("/home")
 ROOT_HOME = Path("/root")
-CREDENTIAL_DIRS: Final = (
-    ".aws",
-    ".azure",
-    ".config/gcloud",
-    ".docker",
-    ".gnupg",
-    ".kube",
-    ".pybernetes",
-    ".ssh",
-    ".local/share/pybernetes",
-)
-"""Directories of a home that are masked even where the home is visible."""
 TOOLCHAINS: Final = (
     ".asdf",
     ".cache/pypoetry/virtualenvs",
@@ -94,42 +83,25 @@ AGENT_ROOTS_TTL_S: Final = 5.0
 
 def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     """Return the engine's spec of a container, with the hidden, shared and masked paths added."""
-    is_privileged = config.security.privileged
-    # Without namespaces of its own, a container sees all of the host except the masked paths.
-    if not spec.mode.has_namespaces:
-        return spec if is_privileged else spec._replace(masked=_outermost(_masked_paths(node)))
-    hidden = [*TEMP_DIRS, RUN]
-    if not is_privileged:
-        hidden += [HOMES_DIR, ROOT_HOME, *_own_homes()]
-    masked = [node.data_dir.resolve()] if is_privileged else _masked_paths(node)
+    hidden = [*TEMP_DIRS, RUN, HOMES_DIR, ROOT_HOME, *_own_homes()]
+    # A home may be inside a hidden directory. The directories between them are no projects.
+    above_homes = [
+        path for home in _own_homes() for path in home.parents if _is_below(path, hidden)
+    ]
+    never_shared = (*hidden, *above_homes)
+    masked = [*private_dirs.own_directories(node), *private_dirs.registered_directories()]
     # This number changes every AGENT_ROOTS_TTL_S, which expires the cache of `_agent_roots`.
     cache_period = time.monotonic() // AGENT_ROOTS_TTL_S
-    roots = set(_agent_roots(tuple(hidden), cache_period))
+    roots = set(_agent_roots(never_shared, cache_period))
     for path in _named_paths(config, spec.env["PATH"]):
-        roots.update(_roots_to_share(path, hidden, is_trusted=False))
-    # On a node that runs as the host's root, a pod gets only what every user of the host may read.
-    public_only = spec.mode.is_host_root and not is_privileged
-    if public_only:
-        roots = set(filter(_is_public, roots))
-    else:  # file modes do not keep this container out, so private directories need a mask
-        masked += [path for root in roots for path in _children(root) if is_private(path)]
+        roots.update(_roots_to_share(path, never_shared, is_trusted=False))
     return spec._replace(
         hidden=sorted({str(path) for path in hidden}),
-        shared=_outermost(path for path in roots if not _is_below(path, masked)),
+        shared=_outermost(
+            path for path in roots if _is_public(path) and not _is_below(path, masked)
+        ),
         masked=_outermost(masked),
-        public_only=public_only,
     )
-
-
-def _masked_paths(node: Config) -> list[Path]:
-    """Return the data directories of this and other clusters, and the user's credentials."""
-    credentials = [home / name for home in _own_homes() for name in CREDENTIAL_DIRS]
-    credential_dirs = [path.resolve() for path in credentials if os.path.isdir(path)]
-    return [
-        *private_dirs.own_directories(node),
-        *private_dirs.registered_directories(),
-        *credential_dirs,
-    ]
 
 
 def _own_homes() -> frozenset[Path]:
@@ -169,10 +141,11 @@ def _named_paths(config: ContainerConfig, search_path: str) -> Iterator[Path]:
     arguments = dict.fromkeys([program, *words[:NAMED_MAX]])
     embedded_paths = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
     candidates = arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX))  # without duplicates
+    search_paths = (value for name, value in config.env.items() if name.endswith("PATH"))
+    program_dirs = {config.working_dir, *":".join(search_paths).split(":")}
     for candidate in candidates:
         for variant in _path_variants(candidate):
-            # Of the entries directly in /tmp or /var/tmp, only possible programs are shared.
-            if variant.parent not in TEMP_DIRS or _may_be_program(variant):
+            if candidate in program_dirs or _may_request(variant):
                 yield variant
             # A virtualenv's bin/python links to an interpreter elsewhere, which is needed too.
             if variant.parent.name == "bin":
@@ -209,12 +182,13 @@ def _symlinks_on_the_way(path: Path) -> Iterator[Path]:
             pending += reversed(target.parts)  # those of an absolute target begin with "/"
 
 
-def _may_be_program(path: Path) -> bool:
-    """Return whether a path may be a program.
-
-    A file such as /tmp/ready belongs to the container, even if the host also has one.
-    """
-    return path.suffix in SCRIPT_SUFFIXES or os.access(path, os.X_OK)
+def _may_request(path: Path) -> bool:
+    """Return whether a container gets the project of a path by naming that path."""
+    may_be_program = path.suffix in SCRIPT_SUFFIXES or os.access(path, os.X_OK)
+    if any(map(_is_home, path.parents)):  # other files there are the user's documents
+        return may_be_program and (path.is_file() or path.is_symlink())
+    # A file such as /tmp/ready belongs to the container, even if the host also has one.
+    return may_be_program or path.parent not in TEMP_DIRS
 
 
 def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:

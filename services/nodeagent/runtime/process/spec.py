@@ -75,6 +75,7 @@ def spec_of(
         pidns=f"/proc/{pause['first']}/ns/pid" if pause else "",  # "first" is that process's PID
         host_ipc=sandbox.get("host_ipc", False),
         host_pid=sandbox.get("host_pid", False),
+        shares_processes=sandbox.get("share_processes", False),
         userns=sandbox.get("userns", ""),
         first_user=sandbox.get("first_user", 0),
         cluster_userns=sandbox.get("cluster_userns", ""),
@@ -109,12 +110,9 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
             f" so {diagnosed_messages.NO_IMAGE_COMMAND}:"
             f" set `command` of container {config.name}, or use images: {USE_IMAGES}",
         )
-    is_other_host_user = not spec.mode.has_mounts and config.user not in (None, os.getuid())
-    home = "/" if is_other_host_user else os.environ.get("HOME", "/")
-    defaults = {
-        "PATH": f"{STANDARD_PATH}:{os.environ.get('PATH', '')}".rstrip(":"),
-        "HOME": "/root" if spec.mode.is_host_root else home,
-    }
+    defaults = {"PATH": f"{STANDARD_PATH}:{os.environ.get('PATH', '')}".rstrip(":")}
+    if spec.mode.has_mounts:  # otherwise the engine chooses a directory that it may write
+        defaults["HOME"] = "/root" if spec.mode.is_host_root else os.environ.get("HOME", "/")
     argv = [*config.command, *config.args]
     spec = spec._replace(argv=argv, env={**defaults, **spec.env, **config.env})
-    return spec if spec.mode.is_traced else with_host_view(spec, node, config)
+    return with_host_view(spec, node, config)

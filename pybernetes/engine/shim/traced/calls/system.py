@@ -1,8 +1,13 @@
 """Handles the calls that concern the whole machine: its name, its processes and its audit log."""
 
 import errno
+import os
 from socket import AF_NETLINK
 
+from pybernetes.linux.mounting import is_below
+from pybernetes.linux.pids import read_proc_file, read_status
+
+from ....spec import Spec
 from ..actions import Action, Rewrite
 from ..root import Root
 from ..thread import Thread, as_int
@@ -12,6 +17,7 @@ UTSNAME_FIELD_BYTES = 65
 """The size of each field of struct utsname. The second field is the hostname."""
 INIT_PID = 1
 ALL_PROCESSES = -1
+SHIM_NAME = "pybernetes-shim"
 
 
 def _uname(root: Root, thread: Thread) -> Action:
@@ -24,13 +30,33 @@ def _uname(root: Root, thread: Thread) -> Action:
     return Rewrite(arguments={}, on_return=replace_hostname)
 
 
-def _kill(root: Root, thread: Thread) -> Action:
+def kill(root: Root, spec: Spec, thread: Thread) -> Action:
+    """Keep a signal in the container. Landlock does that too, but only since Linux 6.12."""
     pid = as_int(thread.arguments[0])
     if pid == ALL_PROCESSES:  # the signal would reach the user's processes on the host
         raise root.refusals.refuse("a signal for all processes")
     if pid == INIT_PID:
         return Rewrite(arguments={0: root.container_pid})  # the container's first process
-    return None
+    if pid == 0 or pid in thread.all_threads or spec.host_pid:
+        return None
+    # A negative PID names a process group, whose leader decides.
+    return -errno.EPERM if _is_outside(abs(pid), root, spec) else None
+
+
+def _is_outside(pid: int, root: Root, spec: Spec) -> bool:
+    """Return whether a process exists, and is in no container that this one may signal."""
+    directory = os.path.dirname(spec.ports if spec.shares_processes else spec.scratch)
+    status = read_status(pid)
+    if not status:
+        return False
+    while status and pid != root.container_pid:
+        # A container's processes descend from a shim, whose command line names its directory.
+        arguments = (read_proc_file(pid, "cmdline") or "").split("\0")
+        if status["Name"] == SHIM_NAME and any(is_below(word, directory) for word in arguments):
+            return False
+        pid = int(status["PPid"])
+        status = read_status(pid)
+    return not status
 
 
 def _ptrace(root: Root, _thread: Thread) -> Action:
@@ -48,7 +74,6 @@ def _audit_socket(_root: Root, thread: Thread) -> Action:
 
 
 HANDLERS: dict[str, HandlerWithRoot] = {
-    "kill": _kill,
     "ptrace": _ptrace,
     "socket": _audit_socket,
     "uname": _uname,

@@ -24,6 +24,7 @@ def handlers_by_number(root: Root, spec: Spec) -> Handlers:
     }
     handlers: dict[str, Handler] = {
         **{name: partial(handler, root) for name, handler in handlers_with_root.items()},
+        "kill": partial(system.kill, root, spec),
         **users.HANDLERS,
         **privileges.HANDLERS,
         **SocketCalls(root, spec).handlers(),
