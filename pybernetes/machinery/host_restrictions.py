@@ -26,8 +26,8 @@ NEW_CLUSTER: Final = "pybernetes up --name other"
 FULL_PATH: Final = '"$(command -v pybernetes)"'
 """The `pybernetes` command as sudo needs it: sudo's PATH lacks the virtualenv."""
 WITHOUT_PRIVILEGES: Final = (
-    "Without privileges, `up --images never` runs the host's programs without volumes, and"
-    " `up --runtime fake` runs no containers"
+    "Without privileges, `up --images never` runs the host's programs without volumes if the kernel"
+    " has Landlock, and `up --runtime fake` runs no containers"
 )
 THEN_RESTART: Final = " && echo Now restart the cluster"
 """Ends a fix that is shown in an event, where the name of the cluster to restart is unknown."""
