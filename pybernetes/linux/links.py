@@ -2,6 +2,7 @@
 
 import os
 import socket
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -24,6 +25,8 @@ class Link(NamedTuple):
     """A network interface."""
 
     name: str
+    kind: str
+    """Such as "bridge" or "veth"; empty for a network card."""
     bridge_index: int
     """The bridge of which it is a port; 0 if there is none."""
     alias: str
@@ -32,16 +35,13 @@ class Link(NamedTuple):
 
 def all_links(kernel: Netlink) -> list[Link]:
     """Return every link. Raises OSError."""
-    links = []
-    for message in kernel.dump(netlink.RTM_GETLINK, socket.AF_UNSPEC):
-        attributes = attributes_in(message[IFINFOMSG.size :])
-        link = Link(
-            name=_decode(attributes[netlink.IFLA_IFNAME]),
-            bridge_index=number_in(attributes, netlink.IFLA_MASTER),
-            alias=_decode(attributes.get(IFLA_IFALIAS, b"")),
-        )
-        links.append(link)
-    return links
+    messages = kernel.dump(netlink.RTM_GETLINK, socket.AF_UNSPEC)
+    return [_to_link(attributes_in(message[IFINFOMSG.size :])) for message in messages]
+
+
+def link_of(kernel: Netlink, index: int) -> Link:
+    """Return one link. Raises OSError, with ENODEV if it does not exist."""
+    return _to_link(kernel.link_attributes(index))
 
 
 def set_alias(name: str, alias: str) -> None:
@@ -62,6 +62,16 @@ def set_ipv4_setting(kernel: Netlink, index: int, setting: Ipv4Setting, *, is_on
 def _change(kernel: Netlink, index: int, attributes: bytes) -> None:
     header = IFINFOMSG.pack(socket.AF_UNSPEC, 0, index, 0, 0)
     kernel.change(netlink.RTM_NEWLINK, 0, header + attributes)
+
+
+def _to_link(attributes: Mapping[int, bytes]) -> Link:
+    info = attributes_in(attributes.get(netlink.IFLA_LINKINFO, b""))
+    return Link(
+        name=_decode(attributes[netlink.IFLA_IFNAME]),
+        kind=_decode(info.get(netlink.IFLA_INFO_KIND, b"")),
+        bridge_index=number_in(attributes, netlink.IFLA_MASTER),
+        alias=_decode(attributes.get(IFLA_IFALIAS, b"")),
+    )
 
 
 def _decode(value: bytes) -> str:

@@ -191,20 +191,21 @@ class Netlink:
 
     def hardware_address(self, index: int) -> bytes:
         """Return the MAC address of a link."""
-        return self._link_attributes(index)[IFLA_ADDRESS]
+        return self.link_attributes(index)[IFLA_ADDRESS]
 
     def mtu_bytes(self, index: int) -> int:
-        return int.from_bytes(self._link_attributes(index)[IFLA_MTU], sys.byteorder)
+        return int.from_bytes(self.link_attributes(index)[IFLA_MTU], sys.byteorder)
 
     def set_mtu(self, index: int, mtu_bytes: int) -> None:
         self.change(RTM_NEWLINK, 0, _link_header(index) + number_attribute(IFLA_MTU, mtu_bytes))
 
     def link_settings(self, index: int) -> Mapping[int, bytes]:
         """Return the attributes that are specific to a link's kind."""
-        info = attributes_in(self._link_attributes(index).get(IFLA_LINKINFO, b""))
+        info = attributes_in(self.link_attributes(index).get(IFLA_LINKINFO, b""))
         return attributes_in(info.get(IFLA_INFO_DATA, b""))
 
-    def _link_attributes(self, index: int) -> Mapping[int, bytes]:
+    def link_attributes(self, index: int) -> Mapping[int, bytes]:
+        """Return all IFLA_* attributes of a link."""
         (response,) = self._request(RTM_GETLINK, 0, _link_header(index))
         return attributes_in(response[IFINFOMSG.size :])
 

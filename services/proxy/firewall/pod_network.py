@@ -2,7 +2,7 @@
 
 There are three nftables tables of our own, which `core.firewall` builds: one isolates the cluster
 from other machines, one does NAT, and one refuses the ports that no Service has. In addition,
-`host_firewall` adds the openings.
+`host_firewall` adds the openings, and `network/host_settings.py` turns forwarding on.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -13,10 +13,8 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Network
-from pathlib import Path
 from typing import Final
 
-from pybernetes.linux import close_wait
 from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, lacks_bridge_filter
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
@@ -25,6 +23,7 @@ from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FI
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
 from ..core import firewall as own_tables
 from ..core import nft, openings
+from ..network.host_settings import HostSettings
 from .host_firewall import HostFirewall, modprobe
 from .nftables import Nftables, wait_for_foreign_change
 
@@ -32,7 +31,6 @@ CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
 """The delay after a host firewall change, to batch the changes of a reload."""
-IP_FORWARD_SYSCTL: Final = Path("/proc/sys/net/ipv4/ip_forward")
 
 log = get_logger("firewall")
 
@@ -47,6 +45,7 @@ class Firewall:
         self._nftables = Nftables()
         self._extra_service_networks: frozenset[IPv4Network] = frozenset()
         self._host_firewall = HostFirewall(self._pods, config.local_bridge)
+        self._host_settings = HostSettings(self._pods)
         self._openings_stale = asyncio.Event()
         self.opened = asyncio.Event()
         """Set after the first attempt to add the cluster's allow rules to the host firewall."""
@@ -77,7 +76,8 @@ class Firewall:
                 )
                 tasks.create_task(self._watch_host())
                 tasks.create_task(self._maintain_openings())
-                tasks.create_task(_maintain_sysctls())
+                # After the tables, because only they make the kernel load conntrack.
+                tasks.create_task(self._host_settings.run())
             else:
                 self.opened.set()
 
@@ -95,7 +95,9 @@ class Firewall:
                 log.warning("cannot refuse the ports that no Service has", error=str(error))
 
     def remove(self) -> None:
-        """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
+        """Delete the rules, and restore the host's settings. Raises OSError."""
+        if has_host_bridge(self._config):
+            self._host_settings.release()
         if protected_networks(self._config):
             self._nftables.remove(own_tables.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
@@ -132,12 +134,13 @@ class Firewall:
         return messages + own_tables.no_ping_chain(table, networks.services)
 
     async def _watch_host(self) -> None:
-        """Set `_openings_stale` whenever another program changes the host's nftables rules."""
+        """Wake the tasks that depend on the host's nftables rules, whenever those change."""
         try:
             with self._nftables.notifications() as events:
                 while True:
                     await wait_for_foreign_change(events)
                     self._openings_stale.set()
+                    self._host_settings.stale.set()
         except OSError as error:
             log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
 
@@ -203,20 +206,6 @@ async def _maintain_table(
             await asyncio.sleep(CHECK_S)
 
 
-async def _maintain_sysctls() -> None:
-    """Set the sysctls regularly, until cancelled: reloading a firewall may undo them."""
-    last_error = ""
-    while True:
-        try:
-            await asyncio.to_thread(_set_sysctls)
-            last_error = ""
-        except OSError as error:
-            if str(error) != last_error:
-                log.error("cannot set a sysctl for pod egress", error=str(error))
-            last_error = str(error)
-        await asyncio.sleep(CHECK_S)
-
-
 def _load_bridge_filter() -> None:
     """Load br_netfilter, with filtering off by default: only our bridges enable it."""
     try:
@@ -226,9 +215,3 @@ def _load_bridge_filter() -> None:
     except OSError as error:
         effect = "NetworkPolicies do not separate pods, and backends do not see client IPs"
         log.warning(f"without br_netfilter, {effect}", error=str(error), fix=NO_BRIDGE_FILTER.fix)
-
-
-def _set_sysctls() -> None:
-    if not int(IP_FORWARD_SYSCTL.read_text()):
-        IP_FORWARD_SYSCTL.write_text("1")
-    close_wait.extend_timeout()
