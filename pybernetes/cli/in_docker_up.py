@@ -124,6 +124,7 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     image_name = image.ensure(container.base_image)
     container.save()
     if saved is not None and mounts.has_whole_host(saved.mounts):
+        print("Moving the hostPath data: restarting the cluster and its pods.", flush=True)
         host_paths.save(container, saved)
         overrides |= OWN_ROOTS
     container.replace(image_name)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import run_dir
+from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.operations.in_docker import container
 from tests.support import base_image
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
@@ -209,7 +209,12 @@ def check_upgrade(host):
     layers = "--format={{slice .RootFS.Layers 0 3}}"
     (old,) = machine.run("docker", "images", "--quiet", "pybernetes-in-docker").split()
     dependencies = machine.run("docker", "inspect", layers, old)
+    in_container = ("docker", "exec", container.of(machine.data_dir).name, "sh", "-c")
+    machine.run(*in_container, "mkdir /data && echo kept >/data/row")
+    pretend_root_of_container(machine)
     assert "restarting the cluster" in host.run("up")
+    rows = machine.run(*in_container, f"cat {container.DATA_DIR}/nodes/*/host-paths/data/row")
+    assert rows.split() == ["kept", "kept"]
     (new,) = machine.run("docker", "images", "--quiet", "pybernetes-in-docker").split()
     assert new != old
     assert machine.run("docker", "inspect", layers, new) == dependencies
@@ -220,6 +225,13 @@ def check_upgrade(host):
     whoami = ("kubectl", "--kubeconfig=/dev/null", *server, "--token=secret", "auth", "whoami")
     assert "alice" in machine.run(*whoami)
     host.wait_for_page(80)
+
+
+def pretend_root_of_container(machine):
+    """Give the host's copy of the spec the mount of a cluster that 0.6.0 has created."""
+    machine.kill(run_dir.supervisor_pid(machine.data_dir / "run"))  # it would rewrite the copy
+    file = machine.data_dir / data_dirs.MIRROR / "cluster.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"mounts": "/:/"}))
 
 
 def check_restore(host):

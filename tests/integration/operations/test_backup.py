@@ -78,7 +78,9 @@ def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, 
         assert "stop it with `pybernetes down --data-dir " in error_of(cluster, "restore", file)
         assert "has a quorum" in error_of(cluster, "recover", "--yes")
         kubeconfig = shutil.copy(cluster.kubeconfig, tmp_path / "kubeconfig")
-    assert ENCRYPTION in error_of(cluster, "backup", tmp_path / "without-key")
+    with monkeypatch.context() as patch:
+        patch.setenv(ENCRYPTION, "")
+        assert ENCRYPTION in error_of(cluster, "backup", tmp_path / "without-key")
     assert list((tmp_path / "without-key").iterdir()) == []
     config.unlink()
 
