@@ -117,6 +117,13 @@ def _with_host_root(content: Content) -> Content:
     return {"mounts": "/:/"} | content
 
 
+def _with_accepted_gaps(content: Content) -> Content:
+    """Accept the gaps for which a rootless node would refuse to restart the pods that it has."""
+    pod_gaps = "user-ids,capabilities,image-volumes,ephemeral-storage,process-namespace"
+    is_rootless = not content.get("privileged", True)
+    return {"accept_gaps": pod_gaps if is_rootless else ""} | content
+
+
 STEPS = {
     1: Step(settings=_with_old_defaults, files=_mark_new_defaults),
     2: Step(settings=_with_complete_kind_nodes),
@@ -125,6 +132,7 @@ STEPS = {
     5: Step(files=_stop_inherited_acls),
     6: Step(files=_seal_layers),
     7: Step(settings=_with_host_root),
+    8: Step(settings=_with_accepted_gaps),
 }
 """Each step, by the version that it leads to. A released step keeps its number and its meaning."""
 VERSION = max(STEPS)

@@ -97,6 +97,17 @@ class ClusterSettings:
         syntax=Syntax.MOUNTS,
         works_in_docker=False,
     ).field()
+    accept_gaps: str = Setting(
+        "",
+        "accept objects that rely on something that this host cannot enforce, such as"
+        " network-policy or user-ids, instead of refusing them; repeatable; '' unsets it",
+        metavar="NAME",
+        group=Group.PODS,
+        flag="--accept-gap",
+        syntax=Syntax.LIST,
+        passed_to=(Service.NODE_AGENT,),
+        inherited_by=Machines.ALL,
+    ).field()
     cri_socket: str = Setting(
         "unix:///run/containerd/containerd.sock",
         "CRI endpoint for --runtime cri (default {default})",

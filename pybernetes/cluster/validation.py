@@ -8,7 +8,7 @@ import ipaddress
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from pybernetes.contracts import ingress_ports
+from pybernetes.contracts import gaps, ingress_ports
 from pybernetes.machinery import names, releases
 from pybernetes.services.apiserver.settings.worker_count import WORKERS_MAX
 
@@ -149,6 +149,8 @@ def _validate_choices(spec: ClusterSpec) -> None:
             raise ClusterError(
                 f'{flag_of(name)}: Unsupported value: "{value}": supported values: {supported}'
             )
+    with _errors_as_invalid("--accept-gap", spec.accept_gaps):
+        gaps.require_known(gaps.split(spec.accept_gaps))
 
 
 def _validate_cidrs(spec: ClusterSpec) -> None:

@@ -7,17 +7,16 @@ the `pybernetes` command.
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import cached_property, partial
 from importlib import import_module
 from itertools import count
 from pathlib import Path
-from tempfile import gettempdir
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pybernetes.cluster import data_dirs, launch, run_dir, watcher
+from pybernetes.cluster import data_dirs, watcher
 from pybernetes.cluster.mounts import parse as parse_mounts
 from pybernetes.cluster.ports import reserved_port
 from pybernetes.cluster.preflight import require_mount_sources
@@ -25,16 +24,16 @@ from pybernetes.cluster.settings import CONTEXT, DEFAULTS, FULL, IMAGES, format_
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
-from pybernetes.contracts import node_size
-from pybernetes.linux import IS_LINUX, mounting
-from pybernetes.linux.removal import require_no_mounts
+from pybernetes.contracts import gaps, node_size
+from pybernetes.linux import IS_LINUX
 from pybernetes.machinery import releases
 from pybernetes.operations.doctor.limits import PREFIX as LIMIT_PREFIX
 from pybernetes.operations.faults import service_faults
 
 from .background import Background
 from .run_images import RunImages
-from .summary import Summary, with_fix_for_pytest
+from .stopping import remove_files_of_pods, stop_processes
+from .summary import Summary
 
 if TYPE_CHECKING:
     from pybernetes.testbed.host import Host, Running
@@ -49,7 +48,6 @@ RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
 UP_TIMEOUT_S = 60
-STOP_TIMEOUT_S = 60
 SNAPSHOT_NOT_STRICT = (
     f"{LIMIT_PREFIX}some tests ran with the short waits of --no-strict, because their snapshot was"
     " taken so. Fix: take the snapshot in a cluster with the default settings"
@@ -62,7 +60,7 @@ class Clusters:
     Call it for a new cluster, or use `in_processes` or `existing`. `close` stops the clusters that
     are still running. `kubernetes_version` is the default for new clusters. What the clusters have
     to report is added to `summary`. With `keeps_namespaces`, a killed run leaves the namespaces of
-    its tests in an existing cluster.
+    its tests in an existing cluster. Every new cluster accepts the `accepted_gaps`.
     """
 
     def __init__(
@@ -72,7 +70,9 @@ class Clusters:
         *,
         summary: Summary | None = None,
         keeps_namespaces: bool = False,
+        accepted_gaps: Sequence[str] = (),
     ) -> None:
+        self._accepted_gaps = accepted_gaps
         self._keeps_namespaces = keeps_namespaces
         self._summary = summary or Summary()
         self._directory = directory
@@ -102,6 +102,7 @@ class Clusters:
         feature_gates: Mapping[str, bool] | str = "",
         strict: bool = DEFAULTS.strict,
         mounts: Mounts = (),
+        accept_gaps: str | Sequence[str] = (),
     ) -> "Cluster":
         """Return a new cluster.
 
@@ -119,6 +120,7 @@ class Clusters:
         with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
         `strict=False` shortens Kubernetes' waits, as `pybernetes up --no-strict` does. `mounts`
         are the host's paths that hostPath volumes can show, each as `HOST_PATH[:NODE_PATH][:ro]`.
+        `accept_gaps` are the names for `pybernetes up --accept-gap`.
         """
         if runtime == "process":
             _require_linux('runtime="process"')
@@ -153,6 +155,7 @@ class Clusters:
             "feature_gates": gates,
             "strict": strict,
             "mounts": _mounts_setting(mounts),
+            "accept_gaps": self._parse_gaps(accept_gaps),
         }
         return self._start(settings)
 
@@ -173,6 +176,13 @@ class Clusters:
             gate_list = as_text(gates)
             releases.parse(name, [*filter(None, gate_list.split(","))])  # only validates the gates
         return name, gate_list
+
+    def _parse_gaps(self, accept_gaps: str | Sequence[str]) -> str:
+        """Return these gaps and the factory's own as a spec has them. Raises ValueError."""
+        with checking("accept_gaps", accept_gaps):
+            names = gaps.split(as_text(accept_gaps))
+            gaps.require_known(names)
+        return ",".join(dict.fromkeys([*self._accepted_gaps, *names]))
 
     def restore(self, snapshot: "Snapshot | os.PathLike[str] | str") -> "Cluster":
         """Return a settled copy of a `Pyb.snapshot`, or of a file from `pybernetes save`.
@@ -256,6 +266,7 @@ class Clusters:
         feature_gates: Mapping[str, bool] | str = "",
         strict: bool = DEFAULTS.strict,
         mounts: Mounts = (),
+        accept_gaps: str | Sequence[str] = (),
     ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
@@ -284,6 +295,7 @@ class Clusters:
             "simulated_nodes": simulated_nodes,
             "strict": strict,
             "mounts": _mounts_setting(mounts),
+            "accept_gaps": self._parse_gaps(accept_gaps),
         }
         return self._start_processes(settings, keep)
 
@@ -304,10 +316,9 @@ class Clusters:
 
     def _run_up(self, *flags: str) -> None:
         """Run `pybernetes up`, and keep what it says of this host's limits."""
-        lines = service_faults.run("up", *flags, meanwhile=_import_client).splitlines()
-        self._summary.add_notes(
-            with_fix_for_pytest(line) for line in lines if line.startswith(LIMIT_PREFIX)
-        )
+        output = service_faults.run("up", "--for-pytest", *flags, meanwhile=_import_client)
+        lines = output.splitlines()
+        self._summary.add_notes(line for line in lines if line.startswith(LIMIT_PREFIX))
 
     def existing(self, kubeconfig: Path) -> "Cluster":
         """Return the running cluster of a kubeconfig; closing the result does not stop it."""
@@ -347,15 +358,15 @@ class Clusters:
 
     def _stop(self, spec: ClusterSpec) -> None:
         """Stop a cluster of separate processes. Its images stay if later clusters need them."""
-        _stop_processes(spec)
+        stop_processes(spec)
         if self._images.are_in(spec.image_store):
             self._stopped_with_images.append(spec)
         else:
-            _remove_files_of_pods(spec)
+            remove_files_of_pods(spec)
 
     def _remove_image_stores(self) -> None:
         while self._stopped_with_images:
-            _remove_files_of_pods(self._stopped_with_images.pop())
+            remove_files_of_pods(self._stopped_with_images.pop())
 
     def _next_directory(self) -> Path:
         return self._directory / f"cluster-{next(self._directory_numbers)}"
@@ -404,7 +415,7 @@ def _flags_of_up(settings: Mapping[str, Any]) -> list[str]:
 
 def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> None:
     """Raise ClusterError if a kept cluster could give other verdicts than the requested one."""
-    for name in ("strict", "mounts", *FULL):
+    for name in ("strict", "mounts", "accept_gaps", *FULL):
         kept_value = getattr(spec, name)
         is_unused = name == "rootless_network" and spec.privileged
         if kept_value != settings[name] and not is_unused:
@@ -432,54 +443,6 @@ def _import_client() -> None:
     """Import what a test's first request needs."""
     for module in ("pytest.pyb", "api.core_v1", "transport.channel"):
         import_module(f"pybernetes.{module}")
-
-
-def _stop_processes(spec: ClusterSpec) -> None:
-    """Stop a cluster of separate processes, and check that no mount is left in its directory.
-
-    The supervisor normally cleans up when it is stopped. Only if it does not is `pybernetes down`
-    run, which is slow to start.
-    """
-    run_dir.discard_pods(spec.run)  # asks for pods to be killed and removed, which is quicker
-    supervisor_pid = run_dir.supervisor_pid(spec.run)
-    if not run_dir.end_supervisor(spec.run, supervisor_pid, STOP_TIMEOUT_S):
-        service_faults.run("down", f"--data-dir={spec.data_dir}")
-    launch.forget(spec)  # deletes the record that the cluster is up
-    _protect_mounts(spec.data_dir)
-
-
-def _remove_files_of_pods(spec: ClusterSpec) -> None:
-    """Remove the images and volumes that pytest could not, because subordinate IDs own them."""
-    if spec.is_rootless_full:
-        from pybernetes.engine.host.container_files import remove
-
-        volumes = spec.data_dir.glob("nodes/*/local-volumes")
-        node_roots = spec.data_dir.glob("nodes/*/host-paths")
-        for path in (spec.image_store, *volumes, *node_roots):
-            remove(path)
-
-
-def _protect_mounts(data_dir: Path) -> None:
-    """Raise ForeignMountError if a test has left a mount in a stopped cluster's directory.
-
-    The directory is first moved out of pytest's temporary directory. Otherwise pytest's cleanup
-    would delete the files inside the mount.
-    """
-    if mounting.below(data_dir):
-        require_no_mounts(_move_from_pytest(data_dir))
-
-
-def _move_from_pytest(data_dir: Path) -> Path:
-    """Rename a directory to a place that pytest does not clean; return where it is then.
-
-    A rename cannot leave a file system, so with --basetemp on another one, the place is the
-    outermost parent that allows it, which for root may be `/`. If --basetemp is itself a mount
-    point, the directory cannot leave it, and the user must unmount before pytest runs again.
-    """
-    for parent in (Path(gettempdir()), *reversed(data_dir.parents)):
-        with suppress(OSError):  # it is on another file system, or not writable
-            return data_dir.rename(parent / f"pybernetes-mounted-{os.urandom(4).hex()}")
-    return data_dir
 
 
 def _require_linux(what: str) -> None:

@@ -1,6 +1,5 @@
 """What the plugin prints after the last test about faults that a passing test may hide."""
 
-import re
 from collections.abc import Iterable, Iterator
 
 EVENTS_INTRODUCTION = (
@@ -9,18 +8,6 @@ EVENTS_INTRODUCTION = (
 )
 MESSAGES_MAX = 5
 """How many messages are printed for one test."""
-_STARTS_OR_STOPS = re.compile(r"pybernetes\S* (up|down)\b")
-
-
-def with_fix_for_pytest(note: str) -> str:
-    """Return a note of `pybernetes up` without its commands for a cluster that pytest deletes."""
-    problem, separator, fix = note.partition(" Fix: ")
-    commands = [command for command in fix.split(" && ") if not _STARTS_OR_STOPS.search(command)]
-    if commands:
-        return problem + separator + " && ".join(commands)
-    if "--rootless-network" in fix:
-        return f"{problem} Fix: remove full=False from the marker, and --pyb-rootless-network"
-    return f"{problem} Fix: run pytest as root" if fix.startswith("sudo ") else problem
 
 
 class Summary:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.component.options import ComponentOptions
-from pybernetes.contracts import node_size
+from pybernetes.contracts import gaps, node_size
 from pybernetes.contracts.metrics_targets import parse as parse_targets
 from pybernetes.contracts.waits import Waits
 from pybernetes.contracts.waits import of as waits_of
@@ -59,6 +59,7 @@ class Config(ComponentOptions):
     )
     listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
     strict: bool = option(True, "behave as Kubernetes does; see `pybernetes up --no-strict`")
+    accept_gap: tuple[str, ...] = option((), "gaps that refuse nothing; see `pybernetes up`")
     data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
     runtime: str = option(
         "auto", "container runtime: auto (Docker if available), process, docker or cri"
@@ -209,5 +210,7 @@ class Config(ComponentOptions):
             raise ValueError(
                 f'--images: Unsupported value: "{self.images}": supported values: {supported}'
             )
+        with checking("--accept-gap", ",".join(self.accept_gap)):
+            gaps.require_known(self.accept_gap)
         registration.labels(self.node_labels)
         registration.taints(self.register_with_taints)

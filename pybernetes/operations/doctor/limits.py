@@ -15,6 +15,7 @@ from pybernetes.machinery.host_restrictions import (
     NO_RAW_SOCKETS,
     NO_RAW_SOCKETS_MARKER,
     ON_HOST_NETWORK,
+    REFUSE_GAPS,
     RESTART,
     USE_ROOT,
     Restriction,
@@ -54,6 +55,9 @@ def _restrictions(spec: ClusterSpec, to_restart: ClusterSpec | None) -> Iterator
     from pybernetes.cluster import host_isolation
     from pybernetes.linux import rootless_network
 
+    if spec.accept_gaps:
+        accepted = Restriction(f"the cluster accepts the gaps {spec.accept_gaps}", REFUSE_GAPS)
+        yield accepted.with_effect("a field that this host cannot enforce may be ignored")
     if not (spec.privileged or spec.has_rootless_network):
         yield from _restrictions_on_host_network(spec, to_restart)
         return

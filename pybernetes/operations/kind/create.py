@@ -30,6 +30,7 @@ FIELDS_BY_VARIABLE = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
     "PYBERNETES_KIND_IMAGES": "images",
     "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
+    "PYBERNETES_KIND_ACCEPT_GAPS": "accept_gaps",
 }
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 STRICT_VARIABLE = "PYBERNETES_KIND_STRICT"

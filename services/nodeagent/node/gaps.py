@@ -32,7 +32,7 @@ def find_gaps(config: Config, runtime: ContainerRuntime) -> NodeGaps:
 
         restrictions |= rootless_gaps(config, runtime)
     reasons = {gap.value: str(restriction) for gap, restriction in restrictions.items()}
-    return NodeGaps(reasons)
+    return NodeGaps(reasons, accepted=config.accept_gap)
 
 
 def gap_annotations(

@@ -33,7 +33,7 @@ from pybernetes.linux.netlink_messages import (
 )
 from pybernetes.linux.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import Forbidden, NotFound
-from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
+from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, Restriction
 from pybernetes.primitives.backoff import doubled_s
 
 from ..config import Config
@@ -57,6 +57,10 @@ NFTABLES_UNAVAILABLE_ERRNOS: Final = (
     errno.EOPNOTSUPP,
     errno.EINVAL,
     errno.EPERM,
+)
+OWN_CNI: Final = Restriction(
+    "the container runtime has its own CNI configuration",
+    "accept the gap, if that CNI plugin enforces them",
 )
 WAIT_S: Final = 10.0
 """How long to wait for the proxy before emitting a pod event and retrying with backoff."""
@@ -153,12 +157,13 @@ class PolicyGate:
         if self._pods_share_host_network():
             return "pods share the host's network"
         if not self._runtime.uses_bridge:
-            return "the container runtime has its own CNI configuration"
+            return str(OWN_CNI)
         try:
             self._nftables_has(GET_TABLE, self._table_query)  # only to see whether it responds
         except OSError as error:
             if error.errno in NFTABLES_UNAVAILABLE_ERRNOS:
-                return f"nftables is not available: {error.strerror}"
+                cause = f"nftables is not available: {error.strerror}"
+                return str(Restriction(cause, "sudo modprobe nf_tables"))
         return ""
 
     def _pods_share_host_network(self) -> bool:

@@ -135,6 +135,15 @@ def test_an_old_cluster_keeps_the_hosts_root_until_the_user_unsets_it(tmp_path):
     assert load(tmp_path).mounts == ""
 
 
+def test_an_old_rootless_cluster_accepts_the_gaps_that_would_stop_its_pods():
+    def accepted(**content):
+        return migrations.upgraded(content)["accept_gaps"].split(",")
+
+    assert "user-ids" in accepted(privileged=False)
+    assert "network-policy" not in accepted(privileged=False)
+    assert accepted(privileged=True) == accepted(privileged=False, accept_gaps="") == [""]
+
+
 def test_a_new_cluster_takes_no_step(tmp_path):
     spec = ClusterSpec(tmp_path, strict=False)
     save(spec)
