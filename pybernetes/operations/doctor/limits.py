@@ -30,7 +30,7 @@ EARLY_ACCEPT_ON_HOST: Final = (
     "connect() from the host to a Service succeeds even if its pod refuses"
 )
 NO_CPU_LIMITS: Final = "CPU limits are not enforced"
-NO_ISOLATION: Final = "pods have no isolation, CPU limits or size limit on /dev/shm"
+NO_ISOLATION: Final = "pods have only partial isolation, and no CPU limit or size limit on /dev/shm"
 ONE_USER: Final = "a container can read the private files of its image's other users"
 HOST_NETWORK_EFFECT: Final = "pods have no cluster DNS, and other machines can reach their ports"
 
@@ -65,7 +65,7 @@ def _restrictions(spec: ClusterSpec, to_restart: ClusterSpec | None) -> Iterator
         cause = f"this cluster has the Service range {spec.service_cidr}, which cannot change"
         yield Restriction(cause, NEW_CLUSTER).with_effect("pods see loopback ClusterIPs")
     if not spec.privileged and rootless_network.failure(spec.run):
-        effect = f"{NO_ISOLATION}, pod IPs are not private, {SHARED_PORTS}, and {EARLY_ACCEPT}"
+        effect = f"{NO_ISOLATION}; pod IPs are not private, {SHARED_PORTS}, and {EARLY_ACCEPT}"
         yield _why_no_namespaces(spec, to_restart).with_effect(effect)
         return
     if no_cgroups := host_isolation.cgroup_restriction():

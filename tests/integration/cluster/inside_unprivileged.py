@@ -100,7 +100,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory):
     try:
         script = "\n".join([up, f"pybernetes load {image}", *middle])
         output = run("bash", "-ec", f"{{ {script}; }} 2>&1", timeout_s=WAIT_S)
-        assert "Not strict: pods have no isolation, CPU limits or" in output
+        assert "Not strict: pods have only partial isolation" in output
         assert "Warning" not in output
         assert output.endswith("from the image")
         yield LocalCluster.of(load(Path.home() / ".pybernetes"))

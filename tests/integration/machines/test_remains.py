@@ -190,7 +190,7 @@ def test_a_killed_and_wiped_cluster_is_removed(machine, home, kind, kills_shims)
     before = state(machine)
     cluster = Cluster(machine, home / ODD_NAME, prefix)
     assert cluster.remains("exist") is False
-    cluster.run("pybernetes", "up", PROCESS, *flags)
+    cluster.run("pybernetes", "up", PROCESS, "--accept-gap=network-policy", *flags)
     cluster.prefix = AS_USER if prefix else ()
     if "--images=never" not in flags:
         cluster.load_image()

@@ -221,7 +221,8 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
 
     switches = pod("switches", "su app -c 'touch /srv/app/a'", securityContext={"runAsUser": 0})
     with rootless_user() as user:
-        with started(user, pyb_factory, "--runtime=process", "--images=auto") as pyb:
+        flags = ("--runtime=process", "--images=auto", "--accept-gap=user-ids")
+        with started(user, pyb_factory, *flags) as pyb:
             user.load(app_image())
             pyb.apply(CLAIM)
             assert append(pyb, "one") == ["one"]
@@ -249,7 +250,7 @@ def test_new_subordinate_ids_need_a_restart_and_another_pull(pyb_factory: Cluste
     with rootless_user() as user, ImageRegistry() as registry:
         image = registry.add("app:1", registry_image(busybox(), FILES, Env=["PATH=/bin"]))
         user.set_subordinate_ids(0)
-        with started(user, pyb_factory, "--full") as pyb:
+        with started(user, pyb_factory, "--full", "--accept-gap=user-ids") as pyb:
             assert output(pyb, chown("before", image), "Failed")[0] == "0"
             assert f'"$(id -un)" && {RESTART}' in said(user, "why", "pod/before")
             user.set_subordinate_ids(ID_COUNT)

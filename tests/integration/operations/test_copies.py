@@ -137,7 +137,8 @@ def cluster_of(kind, stack, directory):
         user = stack.enter_context(rootless_user())
         if kind == "rootless-one-id":
             user.set_subordinate_ids(0)
-        return Cluster(stack, user.home / "cluster", user.prefix), ["--full"], user.home
+        flags = ["--full", "--accept-gap=user-ids"]
+        return Cluster(stack, user.home / "cluster", user.prefix), flags, user.home
     require_runtime(kind)
     directory.mkdir()
     flags = [f"--runtime={kind}", "--images=always"]

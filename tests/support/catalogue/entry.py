@@ -9,6 +9,9 @@ from .application import Application
 
 Check = Callable[[Application], None]
 
+EARLY_ACCEPT = "connect() to a Service succeeds"
+"""The limit under which a pod's refusal or silence reaches its client as a reset."""
+
 
 @dataclass(frozen=True, slots=True)
 class Entry:

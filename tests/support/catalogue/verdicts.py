@@ -66,7 +66,11 @@ class Result:
     def verdict(self) -> Verdict:
         verdict = self._verdict_without_limits()
         is_limit_named = self.entry.limit and self.entry.limit in self.notes
-        if is_limit_named and verdict in (Verdict.HIDDEN, Verdict.TWIN_FAILS):
+        if is_limit_named and verdict in (
+            Verdict.HIDDEN,
+            Verdict.TWIN_FAILS,
+            Verdict.OTHER_SYMPTOM,
+        ):
             return Verdict.LIMITED
         return verdict
 

@@ -4,7 +4,7 @@ import time
 
 from .. import pod_states
 from ..application import Application
-from ..entry import bug
+from ..entry import EARLY_ACCEPT, bug
 
 
 @bug(
@@ -32,6 +32,7 @@ from ..entry import bug
               readinessProbe: {httpGet: {port: 8080}, periodSeconds: 2, timeoutSeconds: 30}  # fix
     """,
     symptom="requests failed: .*refused",
+    limit=EARLY_ACCEPT,
 )
 def one_replica_never_listens(app: Application) -> None:
     """Without a readiness probe, a pod that hangs at its start gets its share of the requests."""
@@ -56,6 +57,7 @@ def one_replica_never_listens(app: Application) -> None:
               readinessProbe: {httpGet: {port: 8080}, periodSeconds: 2, timeoutSeconds: 30}  # fix
     """,
     symptom="requests failed: .*refused",
+    limit=EARLY_ACCEPT,
 )
 def scale_up_without_readiness_probe(app: Application) -> None:
     """New replicas get requests while they are still starting."""

@@ -43,7 +43,7 @@ def heap_exceeds_the_memory_limit(app: Application) -> None:
           resources: {requests: {cpu: 500m}}  # fix
     """,
     symptom="missed the deadline",
-    limit="CPU limits",
+    limit="CPU limit",
 )
 def cpu_limit_throttles_the_work(app: Application) -> None:
     """0.3 s of work takes 30 s, however idle the node is.

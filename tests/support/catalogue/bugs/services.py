@@ -3,7 +3,7 @@
 import time
 
 from ..application import Application
-from ..entry import bug
+from ..entry import EARLY_ACCEPT, bug
 
 
 @bug(
@@ -22,6 +22,7 @@ from ..entry import bug
         - readinessProbe: {httpGet: {port: 8080}, periodSeconds: 2, timeoutSeconds: 30}
     """,
     symptom="refused",
+    limit=EARLY_ACCEPT,
 )
 def port_check_of_a_wrong_target_port(app: Application) -> None:
     """Nothing listens at the target port, which a check with `nc -z` must notice."""
@@ -49,6 +50,7 @@ def port_check_of_a_wrong_target_port(app: Application) -> None:
         conditions: {ready: false, serving: false}  # fix
     """,
     symptom="requests failed: .*(timed out|No route)",
+    limit=EARLY_ACCEPT,
 )
 def endpoint_is_silent(app: Application) -> None:
     """An EndpointSlice that is maintained by hand still lists a server that was switched off."""
@@ -96,6 +98,7 @@ def selector_matches_no_pod(app: Application) -> None:
             timeoutSeconds: 30
     """,
     symptom="refused",
+    limit=EARLY_ACCEPT,
 )
 def server_listens_on_localhost(app: Application) -> None:
     """The server responds inside its pod, and so to its probe, but to nobody else."""
