@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # .ci/run installs Debian's packages, and the tests need root and a Docker Engine of their own.
-    # NetworkPolicy needs the runner's br_netfilter module, which is not loaded.
+    # The tests of Docker, CRI and several machines load the runner's br_netfilter module.
     container:
       image: python:3.14-bookworm
       options: --privileged --init --volume /tmp --volume /lib/modules:/lib/modules:ro

@@ -54,9 +54,9 @@ Faults of applications: the TCP relay answers a client as the backend does, thro
 (ADR 49). Like kube-proxy, it makes one attempt at a random backend. It reports failures as Events
 (`sync/failure_events.py`). Only the gateway retries (`core/gateway/balancer.py`).
 
-Node faults: an nftables table on the bridge drops the packets of pods, and the relay silences the
-connections that it terminates (`faults/enforcer.py`, ADR 50). A node that is cut from the control
-plane keeps its last routing table, as its kube-proxy would.
+Node faults: an nftables table drops the packets of pods, and the relay silences the connections
+that it terminates (`faults/enforcer.py`, ADR 50). A node that is cut from the control plane keeps
+its last routing table, as its kube-proxy would.
 
 Upgrades: in a *handover*, the old proxy (the *predecessor*) passes its listening sockets to the new
 one (the *successor*), and then finishes its open connections (`lifecycle.py`, `relay/handover.py`).

@@ -31,6 +31,7 @@ from .routes import ingress, ingress_path
 NODES = ("node-1", "node-2", "node-3")
 IMAGE = "localhost:1/busybox:1"
 PORT = 8000
+BROADCAST_PORT = 8001
 CLIENT_PORTS = range(61_000, 64_000)
 """For UDP, above the ephemeral ports: the relay's idle flows have those, with the same IPs."""
 TCP = socket.SOCK_STREAM
@@ -240,6 +241,13 @@ class Lab:
         if place != OUTSIDE and way.kind == UDP:
             sock.bind(("", next(self._client_ports)))
         return Connection(way, sock)
+
+    def broadcast_socket(self, node: str) -> socket.socket:
+        """Return a UDP socket in a node's own network that sends and receives broadcasts."""
+        sock = self._socket(_host_pod(node), UDP)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        sock.bind(("", BROADCAST_PORT))
+        return sock
 
     def reset_server_of(self, connection: Connection) -> None:
         """Close the server's end of a connection with a reset, as the kill of its process may."""

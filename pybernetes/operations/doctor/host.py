@@ -58,7 +58,7 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     is_bridged = spec.privileged if spec else is_privileged
     yield from _check_firewall(running_spec, is_bridged=is_bridged)
     if not is_confined:
-        yield _check_network_policies(up_may_load=is_bridged and not is_up)
+        yield _check_network_policies(spec, up_may_load=is_bridged and not is_up)
     yield from _check_routes(spec, is_privileged=is_privileged)
     yield from _check_file_systems(spec)
     yield file_limit()
@@ -117,10 +117,16 @@ def _check_firewall(running_spec: ClusterSpec | None, *, is_bridged: bool) -> li
     return [Check("firewall", OK, f"{names}; {state}")]
 
 
-def _check_network_policies(*, up_may_load: bool) -> Check:
-    """Check for the kernel module that NetworkPolicies need."""
+def _check_network_policies(spec: ClusterSpec | None, *, up_may_load: bool) -> Check:
+    """Check for the kernel module that a cluster without node networks needs."""
     from pybernetes.services.proxy.firewall import host_firewall
 
+    if spec:
+        has_node_networks = spec.has_node_networks
+    else:  # root's `up` may choose Docker
+        has_node_networks = not up_may_load and host_isolation.routing_restriction() is None
+    if has_node_networks:
+        return Check("policies", OK, "node networks need no br_netfilter")
     if is_bridge_filtered():
         return Check("policies", OK, "br_netfilter is loaded")
     if up_may_load:
@@ -128,7 +134,8 @@ def _check_network_policies(*, up_may_load: bool) -> Check:
             host_firewall.modprobe("--dry-run", "br_netfilter")
             return Check("policies", OK, "`up` loads br_netfilter")
     cause, fix = NO_BRIDGE_FILTER
-    return Check("policies", WARNING, f"{cause}, so NetworkPolicies do not separate pods", fix)
+    effect = "NetworkPolicies and node faults need it without node networks"
+    return Check("policies", WARNING, f"{cause}; {effect}", fix)
 
 
 def _check_routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:

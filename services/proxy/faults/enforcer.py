@@ -2,7 +2,7 @@
 
 Two parts share the work, and `core/faults/cuts.py` tells both the side of an address:
 
-- An nftables table drops the packets of pods. It outlives the proxy.
+- An nftables table drops the packets of pods, with `broadcasts.py`. It outlives the proxy.
 - The relay decides for the connections that it terminates, as the table sees only their two legs.
   It asks `judge.py`.
 
@@ -32,6 +32,7 @@ from ..core.table import PROTOCOLS, Front, Route
 from ..firewall.nftables import Nftables
 from ..relay.cuts import set_deaf
 from ..relay.sockets import is_local_address
+from .broadcasts import BroadcastFilters
 from .judge import CutsJudge
 from .parts import Parts
 
@@ -62,6 +63,8 @@ class Enforcer:
         self._table = table
         self._trial_table = f"{table}-trial"
         self._may_rewrite = self._accepts_rewriting()
+        nodes = self._network.nodes
+        self._broadcast_filters = None if nodes is None else BroadcastFilters(nodes, table)
         self._faults = NodeFaults()
         self._cuts: Cuts | None = None
         """What the table enforces; None if there is no table."""
@@ -108,6 +111,7 @@ class Enforcer:
             else:
                 self._review(is_forced=True)
         else:
+            self._filter_broadcasts(cuts=None)  # first, as only the table shows that they may exist
             self._nftables.remove(self._table)
             self._serve_routes({})
             self._release_relay()
@@ -218,6 +222,11 @@ class Enforcer:
             # The table comes first: a connection that is healed probes its ends at once.
             self._write_table(cuts, self._spared)
             self._review_connections(cuts)
+        self._filter_broadcasts(cuts)  # a node may have got a new network
+
+    def _filter_broadcasts(self, cuts: Cuts | None) -> None:
+        if self._broadcast_filters is not None:
+            self._broadcast_filters.apply(cuts)
 
     def _forget_closed_legs(self) -> None:
         if self._cuts is not None and self._spared:

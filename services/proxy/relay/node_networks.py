@@ -88,6 +88,15 @@ class NodeSockets:
         """Return the source of sockets in the network of the node with this IP, if it has one."""
         return self._creators.get(address)
 
+    def addresses(self) -> list[str]:
+        """Return the IPs of the nodes that have a network."""
+        return list(self._creators)
+
+    def nftables_of(self, node_ip: str) -> Nftables:
+        """Return the ruleset of a node's network."""
+        create = partial(self.networks.socket, node_ip)
+        return Nftables(partial(create, socket.SOCK_RAW, NETLINK_NETFILTER, socket.AF_NETLINK))
+
     def id_of(self, node_ip: str) -> str:
         """Return the ID of a network that has a `creator`."""
         return self._ids[node_ip]
@@ -138,9 +147,8 @@ class NodeSockets:
         self._creators[node_ip] = _Batches(self.networks, node_ip).take
         if self._wire is None:
             return
-        create = partial(self.networks.socket, node_ip)
-        self._wire.add_node(node_ip, create)
-        nftables = Nftables(partial(create, socket.SOCK_RAW, NETLINK_NETFILTER, socket.AF_NETLINK))
+        self._wire.add_node(node_ip, partial(self.networks.socket, node_ip))
+        nftables = self.nftables_of(node_ip)
         try:
             nftables.commit([*nft.empty_table(TABLE), *firewall.relay_chain(TABLE)])
         except OSError as error:

@@ -79,7 +79,8 @@ def as_user(lab, home):
 @pytest.mark.needs("setpriv")
 def test_doctor_without_a_cluster_suggests_a_fix_for_each_restriction(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
-    limits = f"mount -t tmpfs none /proc/sys/net; {limits}"  # hides br_netfilter
+    # This hides br_netfilter, and rules out node networks.
+    limits = f"mount -t tmpfs -o ro none /proc/sys/net; {limits}"
     unshare = NO_USER_NAMESPACES[:3]
     drop_capabilities = NO_USER_NAMESPACES[3:]
     restricted = (*unshare, "--mount", "sh", "-c", limits, "sh", *drop_capabilities)

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import socket
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from ipaddress import IPv4Network
 
 import pytest
@@ -18,7 +18,7 @@ from pybernetes.services.proxy.core.firewall import fault_table
 from pybernetes.services.proxy.sync import snapshot
 from pybernetes.testing.ports import free_port
 from tests.support.bridge_filter import in_bridge_namespace, turn_off_bridge_filter
-from tests.support.fault_lab import CONNECT_ONLY, IMAGE, NODES, PATIENCE_S, TCP, Lab
+from tests.support.fault_lab import BROADCAST_PORT, CONNECT_ONLY, IMAGE, NODES, PATIENCE_S, TCP, Lab
 from tests.support.image_layers import archive, busybox
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.rootless_user import rootless_user
@@ -163,6 +163,35 @@ def test_exactly_the_cut_ways_fall_silent_and_continue_after_healing(lab, name):
                         await asyncio.wait_for(waiting[connection], PATIENCE_S)
                     del waiting[connection]
             await finish(waiting)
+
+    lab.serve_during(scenario)
+
+
+def waiting_datagrams(sock):
+    datagrams = set()
+    with suppress(BlockingIOError):
+        while True:
+            datagrams.add(sock.recv(99).decode())
+    return datagrams
+
+
+def test_broadcasts_pass_only_between_nodes_that_are_not_cut(lab):
+    async def heard_by(sock, expected):
+        heard = set()
+        async with asyncio.timeout(PATIENCE_S):
+            while not heard >= expected:
+                heard.add((await asyncio.get_running_loop().sock_recv(sock, 99)).decode())
+        return heard | waiting_datagrams(sock)
+
+    async def scenario():
+        sockets = {node: lab.broadcast_socket(node) for node in NODES}
+        for isolations in (FAULTS["isolate a zone"], FAULTS["isolate from a node"], []):
+            faults = lab.record(*isolations)
+            for node, sock in sockets.items():
+                sock.sendto(node.encode(), ("255.255.255.255", BROADCAST_PORT))
+            for node, sock in sockets.items():
+                expected = {sender for sender in NODES if not faults.is_cut(sender, node)}
+                assert await heard_by(sock, expected) == expected
 
     lab.serve_during(scenario)
 

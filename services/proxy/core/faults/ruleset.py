@@ -42,6 +42,9 @@ SINK: Final = IPv4Address("127.0.255.254")
 To drop them on their way out would give their sender an error.
 """
 
+_META_PKTTYPE: Final = 19
+_UNICAST: Final = b"\0"
+_NODE_UPLINK: Final = b"eth0\0"
 _TCP_FLAGS_OFFSET: Final = 13
 _SYN: Final = b"\x02"
 _SYN_AND_ACK: Final = b"\x12"
@@ -153,6 +156,29 @@ def creation(
         *_bridge_hooks(table),
         *_host_hook(table, services),
     ]
+
+
+def broadcast_filter(table: str, cuts: Cuts, node_ip: str) -> list[nft.Message]:
+    """Return the messages that replace a node network's table; none if it needs no table.
+
+    That table drops the broadcasts and multicasts of the sides that are cut from the node.
+    """
+    if not any(fault.kind is Kind.ISOLATE for fault in cuts.faults.faults):
+        return []  # a node that is down neither sends nor reads them
+    sets = _Sets(table, cuts)
+    side = cuts.owner_of(node_ip)
+    named_nodes = cuts.faults.networks
+    cut_nodes = [node for node in named_nodes if cuts.is_cut(side, node)]
+    senders = [_SOURCE.is_in(sets.of_nodes(cut_nodes))] if cut_nodes else []
+    if cuts.is_cut(side, OUTSIDE):  # and so from the nodes that no fault names
+        senders.append(_SOURCE.is_in(sets.of_nodes(named_nodes), is_negated=True))
+    if not senders:
+        return []
+    is_from_bridge = nft.meta(nft.META_IIFNAME) + nft.compare(_NODE_UPLINK)
+    is_broadcast = nft.meta(_META_PKTTYPE) + nft.compare(_UNICAST, nft.NOT_EQUAL)
+    rules = [is_from_bridge + is_broadcast + is_sender + _DROP for is_sender in senders]
+    chain = nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, BEFORE_NAT, rules)
+    return [*nft.empty_table(table), *sets.messages, *chain]
 
 
 def rewriting_trial(table: str) -> list[nft.Message]:
