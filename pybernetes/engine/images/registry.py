@@ -48,6 +48,7 @@ PAUSE_MAX_S = 10.0
 READ_BYTES = 1 << 20
 RETRIED_ERRORS: Final = (
     TemporaryError,
+    TimeoutError,
     aiohttp.ClientPayloadError,
     aiohttp.ServerDisconnectedError,
 )
@@ -242,8 +243,10 @@ class Registry:
                 response = await self._session.request(
                     method, url, params=self._query, headers=all_headers, allow_redirects=True
                 )
-            except aiohttp.ClientConnectionError:
-                if len(self._base_urls) == 1:
+            except aiohttp.ClientConnectionError as error:
+                # A read can time out only after the TLS handshake, so plain HTTP would not help.
+                is_only_slow = isinstance(error, aiohttp.SocketTimeoutError)
+                if is_only_slow or len(self._base_urls) == 1:
                     raise
                 del self._base_urls[0]
             else:

@@ -113,6 +113,27 @@ async def test_token_response_in_several_chunks_is_read_completely(
     assert (await pull(store, name, Login("a", "b"))).configuration.command == ("run",)
 
 
+async def test_a_manifest_that_times_out_is_requested_again(
+    store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_retried = Event()
+
+    def stall_first_request(_request: object) -> int:
+        if len(registry_.requests) == 1:
+            has_retried.wait()
+        has_retried.set()
+        return 0
+
+    monkeypatch.setattr(registry, "READ_TIMEOUT_S", 0.5)
+    registry_.error_for = stall_first_request
+    name = registry_.add("app:1", image(Cmd=["run"]))
+    try:
+        assert (await pull(store, name)).configuration.command == ("run",)
+    finally:
+        has_retried.set()
+    assert registry_.requests[0] == registry_.requests[1]
+
+
 async def test_nested_image_index_is_supported(
     store: UnpackingStore, registry_: ImageRegistry
 ) -> None:
