@@ -241,8 +241,6 @@ class Supervisor:
 
         def on_owner_exit(_: object) -> None:
             self._unregister_and_close(exit_fd)
-            # Have the shutdown remove the pods instead of keeping them, since their owner is gone.
-            run_dir.discard_pods(self._spec.run)
             self._request_stop()
 
         self._selector.register(exit_fd, selectors.EVENT_READ, on_owner_exit)

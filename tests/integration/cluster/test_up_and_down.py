@@ -203,6 +203,7 @@ def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
         owner.kill()
     assert wait_gone(supervisor, 30)
     assert run_dir.running_pids(cluster.data_dir / "run") == {}
+    assert not (cluster.spec.run / run_dir.DISCARD_PODS).exists()  # logs and emptyDirs are kept
     assert "there is no such process" in failing(
         "up", f"--data-dir={cluster.data_dir}", "--owner=-1"
     )
