@@ -6,7 +6,12 @@ Source: Cluster Autoscaler's FAQ.
 from typing import Final
 
 SAFE_TO_EVICT: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict"
-"""Pod annotation: "false" keeps the pod's node; "true" allows evicting a pod with no controller."""
+"""Pod annotation: "false" keeps the pod's node.
+
+"true" allows evicting a pod that has local storage, or no controller.
+"""
+SAFE_TO_EVICT_LOCAL_VOLUMES: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
+"""Pod annotation: the names of the volumes that do not keep the pod's node, separated by commas."""
 SCALE_DOWN_DISABLED: Final = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 """Node annotation: "true" keeps the node."""
 TO_BE_DELETED: Final = "ToBeDeletedByClusterAutoscaler"

@@ -27,6 +27,7 @@ from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.contracts import local_volumes
 from pybernetes.contracts.node_autoscaling import (
     SAFE_TO_EVICT,
+    SAFE_TO_EVICT_LOCAL_VOLUMES,
     SCALE_DOWN_DISABLED,
     SCALE_DOWN_FAILED,
 )
@@ -233,6 +234,11 @@ def _reason_to_stay(
             return f"pod {pod_name} has the annotation {SAFE_TO_EVICT}=false"
         if safe_to_evict != "true" and controller_of(pod.pod) is None:
             return f"pod {pod_name} has no controller that would replace it"
+        if safe_to_evict != "true" and (volume := _blocking_local_volume(pod.pod)):
+            return (
+                f"pod {pod_name} has local storage in its volume {volume}, which the annotation"
+                f" {SAFE_TO_EVICT_LOCAL_VOLUMES} does not list"
+            )
         if tolerates(pod.pod.spec.tolerations, DRAIN_TAINT):
             return f"pod {pod_name} tolerates the taint {DRAIN_TAINT.key}, so it could return"
         created_at = pod.pod.metadata.creation_timestamp
@@ -246,6 +252,20 @@ def _reason_to_stay(
     checksum_at_failure = node.metadata.annotations.get(SCALE_DOWN_FAILED)
     if pods and checksum_at_failure and checksum_at_failure == workloads_checksum():
         return "its last drain was given up, and the workloads have not changed since"
+    return ""
+
+
+def _blocking_local_volume(pod: Pod) -> str:
+    """Return the name of a volume whose data would be lost with the node; "" if there is none.
+
+    Cluster Autoscaler: `HasBlockingLocalStorage`.
+    """
+    expendable = pod.metadata.annotations.get(SAFE_TO_EVICT_LOCAL_VOLUMES, "").split(",")
+    for volume in pod.spec.volumes:
+        is_disk_empty_dir = volume.empty_dir is not None and volume.empty_dir.medium != "Memory"
+        is_local = is_disk_empty_dir or volume.host_path is not None
+        if is_local and volume.name not in expendable:
+            return volume.name
     return ""
 
 

@@ -12,6 +12,7 @@ from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.contracts import local_volumes
 from pybernetes.contracts.node_autoscaling import (
     SAFE_TO_EVICT,
+    SAFE_TO_EVICT_LOCAL_VOLUMES,
     SCALE_DOWN_DISABLED,
     SCALE_DOWN_FAILED,
     TO_BE_DELETED,
@@ -204,6 +205,27 @@ def test_a_node_that_takes_the_pods_of_another_stays() -> None:
     ],
 )
 def test_pods_that_keep_their_node(kept: Pod, status: str) -> None:
+    result = World([node(1), node(2)], kept).down()
+    assert status in result.statuses["n-2"]
+    assert bool(result.taint) == (status == "drained")
+
+
+@pytest.mark.parametrize(
+    ("annotations", "status"),
+    [
+        ({}, "local storage in its volume cache"),
+        ({SAFE_TO_EVICT_LOCAL_VOLUMES: "cache"}, "local storage in its volume logs"),
+        ({SAFE_TO_EVICT_LOCAL_VOLUMES: "cache,logs"}, "drained"),
+        ({SAFE_TO_EVICT: "true"}, "drained"),
+    ],
+)
+def test_local_storage_keeps_a_node_unless_it_is_safe_to_evict(annotations, status):
+    volumes = [
+        {"name": "memory", "emptyDir": {"medium": "Memory"}},
+        {"name": "cache", "emptyDir": {}},
+        {"name": "logs", "hostPath": {"path": "/logs"}},
+    ]
+    kept = pod("a", "1m", 2, meta={"annotations": annotations}, volumes=volumes)
     result = World([node(1), node(2)], kept).down()
     assert status in result.statuses["n-2"]
     assert bool(result.taint) == (status == "drained")
