@@ -7,7 +7,8 @@ import secrets
 import signal
 import socket
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import uvloop
@@ -19,7 +20,7 @@ from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.transport.event_loop import EventLoop
 
-from . import live, terminal
+from . import live, login_file, terminal
 from .cluster import FIELD_MANAGER, Cluster
 from .core.sessions import LOGIN_LIFETIME_S, Sessions
 from .server import serving
@@ -100,10 +101,13 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
             def new_link() -> str:
                 return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"
 
-            async with serving(listener, cluster, sessions):
+            async with serving(listener, cluster, sessions), AsyncExitStack() as cleanup:
                 display_name = user if user.isprintable() else repr(user)
                 echo(f"Console for {cluster.server} as {display_name}.")
-                _offer_links(new_link, options, echo)
+                _offer_links(new_link, echo)
+                if options.opens_browser and (program := terminal.browser(os.environ)):
+                    # It gets a link of its own, so the printed one works whatever happens to that.
+                    _open_browser(program, new_link(), cleanup, echo)
                 live.prepare()
                 # Read all namespaces ("") while the browser starts. A watch keeps running for a
                 # while after its block ends, so the first page finds the data ready.
@@ -112,10 +116,8 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
                 await cluster.connection.run()  # probes the API server until a signal cancels this
 
 
-def _offer_links(
-    new_link: Callable[[], str], options: Options, echo: Callable[[str], None]
-) -> None:
-    """Print a login link, open it in a browser, and print another at each press of Enter."""
+def _offer_links(new_link: Callable[[], str], echo: Callable[[str], None]) -> None:
+    """Print a login link, and another at each press of Enter."""
     loop = asyncio.get_running_loop()
     link = new_link()
     echo(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
@@ -127,12 +129,20 @@ def _offer_links(
     has_terminal = terminal.on_enter(lambda: loop.call_soon_threadsafe(print_new_link))
     if has_terminal:
         echo("Press Enter for a new link, or Ctrl-C to stop.")
-    program = terminal.browser(os.environ) if options.opens_browser else None
-    if program:
-        try:
-            terminal.open_link(program, link)
-        except OSError as error:
-            echo(f"Cannot start {program}: {error.strerror}")
+
+
+def _open_browser(
+    program: str, link: str, cleanup: AsyncExitStack, echo: Callable[[str], None]
+) -> None:
+    """Log a browser in through a file, which is removed when its link expires, or by `cleanup`."""
+    try:
+        path = login_file.write(Path(os.path.expanduser("~")).absolute(), link)
+        remove_file = partial(path.unlink, missing_ok=True)
+        cleanup.callback(remove_file)
+        asyncio.get_running_loop().call_later(LOGIN_LIFETIME_S, remove_file)
+        terminal.open_link(program, login_file.url_of(path, program, os.environ))
+    except OSError as error:
+        echo(f"Cannot start {program}: {error}. Open the link above yourself.")
 
 
 async def _read_user_name(clients: Connection) -> str:

@@ -253,7 +253,7 @@ def test_on_a_terminal_a_browser_opens_and_enter_prints_a_new_link(kubeconfig, t
     os.mkfifo(opened := tmp_path / "opened")
     (browser := tmp_path / "browser").write_text(f'#!/bin/sh\necho "$1" > {opened}\n')
     browser.chmod(0o755)
-    environment = {**os.environ, "BROWSER": str(browser), "SUDO_UID": ""}
+    environment = {**os.environ, "BROWSER": str(browser), "SUDO_UID": "", "HOME": str(tmp_path)}
     # If the tests run in the background, SIGINT is ignored, and the console would respect that.
     program = ["env", "--default-signal=INT", PYBERNETES]
     command = [*program, "console", f"--kubeconfig={kubeconfig}", "--port=0"]
@@ -267,17 +267,23 @@ def test_on_a_terminal_a_browser_opens_and_enter_prints_a_new_link(kubeconfig, t
         links = (line.strip() for line in process.stdout if "#login=" in line)
         first = next(links)
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/#login=[\w-]{32}", first)
-        assert opened.read_text() == first + "\n"
+        login_file = Path.from_uri(opened.read_text().strip())
+        (browser_link,) = re.findall(r'url=([^"]+)', login_file.read_text())
         keyboard.write(b"\n")
         second = next(links)
 
         async def interrupt() -> None:
-            async with Console(process, first).page(), Console(process, second).page() as page:
+            async with (
+                Console(process, browser_link).page(),
+                Console(process, first).page(),
+                Console(process, second).page() as page,
+            ):
                 await (await page.open("namespaces")).next_value()
                 process.send_signal(signal.SIGINT)
                 assert (process.wait(), process.stdout.read()) == (0, "")
 
         asyncio.run(interrupt())
+        assert (login_file.parent, login_file.exists()) == (tmp_path, False)
 
 
 def test_startup_errors_include_the_cause(console, kubeconfig, tmp_path) -> None:
