@@ -22,6 +22,7 @@ from pybernetes.client.raw import JsonPatch
 from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster import platforms
 from pybernetes.machinery import errors
+from pybernetes.machinery.redaction import Redactor
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
@@ -78,6 +79,8 @@ class Namespace[C: _Cluster]:
         """The resourceVersion at which the namespace was created for the test; otherwise 0."""
         self.created: list[teardown.ObjectRef] = []
         """The objects that the test created outside the namespace, which are deleted with it."""
+        self.redactor = Redactor()
+        """Knows the Secrets that the test has applied, even if they have changed since."""
         self.first_test = current_test()
         self._port_forwards = ExitStack()
         """The local ports that `address` has forwarded into a cluster in Docker."""
@@ -101,6 +104,8 @@ class Namespace[C: _Cluster]:
         return stored
 
     async def _apply_object(self, tree: Json, *, force: bool, subresource: str) -> Json:
+        if tree["kind"] == "Secret":
+            self.redactor.add(tree)
         access = await self.cluster.access()
         client = access.client
         resource = await access.resource(tree["kind"], tree["apiVersion"])

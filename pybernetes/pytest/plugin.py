@@ -10,7 +10,8 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +32,8 @@ PREFIX_LENGTH_MAX = 40
 # State that the hooks share: of a test, and then of the session.
 _PYB = pytest.StashKey["Pyb"]()
 """The value of the `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
+_REDACT = pytest.StashKey[Callable[[pytest.TestReport], None]]()
+"""For a failed test: hides the values of Secrets in one of its reports."""
 _HAS_FAILED = pytest.StashKey[bool]()
 _KEPT_KUBECONFIGS = pytest.StashKey[list[str]]()
 """The kubeconfigs of the clusters that stay up."""
@@ -297,11 +300,11 @@ def pytest_runtest_makereport(
 ) -> Generator[None, Any]:
     """Save the artifacts of a failed test's namespace, and name them in the report."""
     outcome = yield
-    namespace = item.stash.get(_PYB, None)
-    if namespace is None or outcome.excinfo or call.when == "teardown":
+    if outcome.excinfo:
         return
     report = outcome.get_result()
-    if report.failed:
+    namespace = item.stash.get(_PYB, None)
+    if namespace is not None and report.failed and call.when != "teardown":
         from . import evidence
 
         item.stash[_HAS_FAILED] = True
@@ -310,7 +313,11 @@ def pytest_runtest_makereport(
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
         failure = str(call.excinfo and call.excinfo.value)
         summary = evidence.save(namespace, directory, failure)
+        item.stash[_REDACT] = partial(evidence.redact_report, namespace)
+        item.stash[_REDACT](report)
         report.sections.append(("pybernetes", summary))
+    elif redact := item.stash.get(_REDACT, None):
+        redact(report)  # the teardown's report repeats the captured output
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

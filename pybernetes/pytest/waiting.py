@@ -15,6 +15,7 @@ import yaml
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
+from pybernetes.machinery.redaction import Redactor, hide_values
 from pybernetes.machinery.resource import Json, Resource
 
 from . import advice
@@ -24,6 +25,7 @@ from .refusals import Refused, unless_refused
 EVENTS_SHOWN = 20
 EXPLAIN_S = 10.0
 """How long the diagnosis and the events of a failed wait may take."""
+SECRETS = Resource("", "v1", "Secret", "secrets", namespaced=True)
 
 Predicate = Callable[[Json | None], bool]
 """A predicate on an object, which is None if the object does not exist."""
@@ -252,16 +254,22 @@ async def wait(
     current = watch.current
     async with asyncio.TaskGroup() as tasks:
         events_task = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
+        redactor_task = tasks.create_task(_redactor_for(client, namespace))
         diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
+    redactor = redactor_task.result()
+    shown = current
+    if current is not None and resource.kind == SECRETS.kind:
+        shown = hide_values(current)
     where = f" in namespace {namespace}" if resource.namespaced else ""
-    actual_state = f": {describe_actual(current)}" if describe_actual and current else ""
+    actual_state = f": {describe_actual(shown)}" if describe_actual and shown else ""
+    last_state = _describe_last(redactor.redact_tree(shown))
     # For an existing built-in object, the diagnosis precedes the object's state. For a missing
     # object or a custom resource, the diagnosis is mostly about other objects, so it comes second.
     is_surely_built_in = "." not in resource.group  # a CRD's group always has a dot
     if current is not None and is_surely_built_in:
-        details = [diagnosis, _describe_last(current)]
+        details = [diagnosis, last_state]
     else:
-        details = [_describe_last(current), diagnosis]
+        details = [last_state, diagnosis]
     ending_text = f", and {refusal}" if refusal else f" after {timeout_s:g} s{actual_state}"
     parts = (
         f"{resource.kind} {name}{where}: not {description}{ending_text}",
@@ -269,8 +277,16 @@ async def wait(
         *details,
         f"Events in its namespace:\n{events_task.result()}",
     )
-    message = "\n\n".join(filter(None, parts))
+    message = redactor.redact("\n\n".join(filter(None, parts)))
     raise AssertionError(advice.for_test(message) if is_temporary else message)
+
+
+async def _redactor_for(client: ObjectsClient, namespace: str) -> Redactor:
+    """Return the Redactor for a namespace's Secrets; an empty one if they cannot be listed."""
+    with suppress(errors.ApiError, TimeoutError):  # an error must not hide the timeout
+        async with asyncio.timeout(EXPLAIN_S):
+            return Redactor(await client.list_raw(SECRETS, namespace))
+    return Redactor()
 
 
 async def _text_or_reason(text: Awaitable[str], failure_prefix: str) -> str:

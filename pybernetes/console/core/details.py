@@ -9,9 +9,10 @@ from typing import Any, NamedTuple
 
 from pybernetes.diagnosis.core.gateway_objects import objects_in
 from pybernetes.formats import yaml_values
+from pybernetes.machinery import redaction
 from pybernetes.machinery.resource import Json
 
-from . import containers, secrets, usage
+from . import containers, usage
 from .kinds import Kind
 from .params import Ref
 from .revisions import HISTORY
@@ -72,7 +73,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
     "facts".
     """
     if obj and kind.name == "secrets":
-        obj = secrets.hide_values(obj)
+        obj = redaction.hide_values(obj)
     tree = obj or {}
     meta = tree.get("metadata") or {}
     is_cordoned = kind.name == "nodes" and tree.get("spec", {}).get("unschedulable")

@@ -1,6 +1,10 @@
-"""Saves the log of every container, for `kind export logs`. It works with every runtime."""
+"""Saves the log of every container, for `kind export logs`. It works with every runtime.
+
+Users publish these logs from CI, so each is saved without the values of its namespace's Secrets.
+"""
 
 import asyncio
+from collections import defaultdict
 from pathlib import Path
 
 import aiohttp
@@ -8,6 +12,7 @@ import aiohttp
 from pybernetes.cluster.plan import grpc_access
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.machinery.redaction import Redactor
 from pybernetes.machinery.resource import Json
 
 READ_TIMEOUT_S = 30.0
@@ -34,12 +39,20 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
     ) as session:
         async with session.get("/api/v1/pods") as response:
             pods = (await response.json())["items"]
+        async with session.get("/api/v1/secrets") as response:
+            secrets = (await response.json())["items"]
+        redactors: defaultdict[str, Redactor] = defaultdict(Redactor)
+        for secret in secrets:
+            redactors[secret["metadata"]["namespace"]].add(secret)
         for pod in pods:
-            problems += await _export_pod(session, pod, directory)
+            redactor = redactors[pod["metadata"]["namespace"]]
+            problems += await _export_pod(session, pod, directory, redactor)
     return problems
 
 
-async def _export_pod(session: aiohttp.ClientSession, pod: Json, directory: Path) -> list[str]:
+async def _export_pod(
+    session: aiohttp.ClientSession, pod: Json, directory: Path, redactor: Redactor
+) -> list[str]:
     """Save the logs of a pod's containers, and return the errors."""
     problems = []
     meta = pod["metadata"]
@@ -54,12 +67,13 @@ async def _export_pod(session: aiohttp.ClientSession, pod: Json, directory: Path
         file = log_dir / f"{container.get('restartCount', 0)}.log"
         try:
             async with session.get(url, params={"container": container["name"]}) as response:
-                await asyncio.to_thread(_write, file, await response.read())
+                await asyncio.to_thread(_write, file, await response.read(), redactor)
         except aiohttp.ClientError as error:
             problems.append(f"{name}: {error}")
     return problems
 
 
-def _write(file: Path, content: bytes) -> None:
+def _write(file: Path, content: bytes, redactor: Redactor) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_bytes(content)
+    text = redactor.redact(content.decode(errors="surrogateescape"))
+    file.write_bytes(text.encode(errors="surrogateescape"))

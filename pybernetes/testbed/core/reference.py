@@ -38,6 +38,7 @@ from .states import (
     State,
     format_path,
     is_observed_generation,
+    is_secret_value,
     masked_name,
     words_of,
 )
@@ -85,7 +86,7 @@ class Difference:
 
     def __str__(self) -> str:
         if self.type == "field":
-            found, expected = _format_variants((self.found, self.expected))
+            found, expected = _format_variants(self.key, self.path, (self.found, self.expected))
             return f"{self.key}: {format_path(self.path)} is {found}, expected {expected}"
         if self.type in ("missing", "extra") and "*" in self.key.name:
             return f"{self.key}: there are {self.found[0]}, expected {self.expected[0]}"
@@ -111,7 +112,7 @@ class Race:
 
     def __str__(self) -> str:
         values, counts = zip(*Counter(self.values).most_common(), strict=True)
-        texts = _format_variants(values)
+        texts = _format_variants(self.key, self.path, values)
         shown = ", ".join(f"{text} in {count}" for text, count in zip(texts, counts, strict=True))
         subject = format_path(self.path) or "the number of objects"
         return f"{self.key}: {subject} is {shown} of {len(self.values)} runs"
@@ -125,8 +126,11 @@ def prominence(item: Difference | Race) -> tuple[bool, ...]:
     return is_field, is_metadata, not is_namespace
 
 
-def _format_variants(variants: Sequence[tuple[str, ...]]) -> list[str]:
+def _format_variants(key: Key, path: Path, variants: Sequence[tuple[str, ...]]) -> list[str]:
     """Return a text for each variant of a field; long ones are cut around the first difference."""
+    if is_secret_value(key, path):
+        numbered = enumerate(variants, 1)
+        return [f"(hidden value {number})" if values else "not set" for number, values in numbered]
     texts = [", ".join(values) or "not set" for values in variants]
     start = 0
     if max(map(len, texts)) > VALUE_LENGTH_MAX:

@@ -1,9 +1,11 @@
 """The result of `pybernetes explore`, as plain data and as text."""
 
 from collections import Counter
+from dataclasses import replace
 from enum import Enum
 from textwrap import indent
 
+from pybernetes.machinery.redaction import Redactor
 from pybernetes.primitives.dataclass import dataclass
 
 LISTED_MAX = 8
@@ -68,6 +70,13 @@ class Finding:
     replay: str = ""
     """The command, or the argument of `pyb.explore`, that runs only the first plan."""
 
+    def redacted(self, redactor: Redactor) -> Finding:
+        """Return the finding without the values of Secrets."""
+        # Only the last line, the assertion, has observed values. The rest is the user's scenario.
+        code = (*self.code[:-1], *map(redactor.redact, self.code[-1:]))
+        timeline = tuple(map(redactor.redact, self.timeline))
+        return replace(self, title=redactor.redact(self.title), timeline=timeline, code=code)
+
     @property
     def text(self) -> str:
         """The finding as a user reads it."""
@@ -113,6 +122,19 @@ class Report:
         if outcomes == {Outcome.NOT_FIRED}:
             return False
         return not any(result.is_unfinished for result in self.results)
+
+    def redacted(self, redactor: Redactor) -> Report:
+        """Return the report without the values of Secrets."""
+        results = (
+            replace(result, detail=redactor.redact(result.detail)) for result in self.results
+        )
+        return replace(
+            self,
+            findings=tuple(finding.redacted(redactor) for finding in self.findings),
+            results=tuple(results),
+            notes=tuple(map(redactor.redact, self.notes)),
+            remarks=tuple(map(redactor.redact, self.remarks)),
+        )
 
     @property
     def summary(self) -> str:

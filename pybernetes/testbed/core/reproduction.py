@@ -24,6 +24,7 @@ If an operator that is down during step 1 leaves a Secret behind, the test is:
     pyb.wait("secrets", "db", "delete", timeout_s=1)  # the assertion
 """
 
+import hashlib
 import json
 import math
 from collections.abc import Iterator
@@ -33,11 +34,19 @@ from pybernetes.primitives.dataclass import dataclass
 from .faults import Fault
 from .plans import Activity, Attempt
 from .reference import Difference
-from .states import MASK, Key, Path, is_observed_generation
+from .states import MASK, Key, Path, is_observed_generation, is_secret_value
 
 SETTLE = "pyb.settle()"
-_IMPORTED_FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
+_IMPORTED_FUNCTIONS = (
+    "fnmatch.fnmatch",
+    "hashlib.sha256",
+    "json.loads",
+    "threading.Timer",
+    "time.sleep",
+)
 """The functions whose module the test must import if it calls them."""
+DIGEST_CHARS = 4
+"""Enough of a digest to tell a Secret's values apart, but too little to find one by guessing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,6 +269,10 @@ def _predicate_code(difference: Difference) -> str:
             continue
         value = json.loads(text)
         expected_count = difference.reference.count(text)
+        if is_secret_value(difference.key, difference.path):
+            digest = hashlib.sha256(value.encode()).hexdigest()[:DIGEST_CHARS]
+            digest_code = f'hashlib.sha256(({value_code} or "").encode()).hexdigest()'
+            return f'{digest_code}[:{DIGEST_CHARS}] {"==" if expected_count else "!="} "{digest}"'
         is_line_of_text = isinstance(value, str) and value.endswith("\n")
         if is_line_of_text:
             whole_text = (

@@ -165,6 +165,11 @@ def is_observed_generation(path: Path) -> bool:
     return names[:-1] in (["status"], ["status", "conditions"]) and path[-1] == "observedGeneration"
 
 
+def is_secret_value(key: Key, path: Path) -> bool:
+    """Return whether a field is one of a Secret's values, which no report may show."""
+    return key.resource == "secrets" and path[:1] == ("data",)
+
+
 def words_of(text: str) -> list[str]:
     """Return the runs of letters and digits in a text."""
     return _WORD.findall(text)

@@ -21,6 +21,7 @@ from dataclasses import replace
 from functools import partial
 
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.redaction import Redactor
 
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings
@@ -60,16 +61,20 @@ async def explore(
     began = time.monotonic()
     stage = Stage()
     exploration = None
+    redactor = Redactor()
     on_progress(Progress(done=0, total=0, findings=0))
     async with ClusterPool() as pool:
         try:
             async with asyncio.timeout(options.time_limit_s):
                 preparing = partial(prepare, pool, origin, scenario, command, options)
                 shared = await run_with_retries(preparing, stage)
+                redactor = shared.redactor
                 stage = Stage("startup", is_undisturbed=True)
                 baseline = await run_with_retries(partial(record_baseline, shared, stage), stage)
                 exploration = _Exploration(shared, baseline, on_progress)
                 await exploration.run()
+        except ExploreError as error:  # it may quote the operator's output
+            raise ExploreError(redactor.redact(str(error))) from error.__cause__
         except TimeoutError:  # the time limit; the runs' own timeouts have become ClusterErrors
             if exploration is None:
                 message = f"{stage}: the time limit of {options.time_limit_s:g} s has ended"
@@ -82,7 +87,7 @@ async def explore(
     for finding in report.findings:
         plan_name = finding.plans[0] if finding.plans else UNDISTURBED
         replayable.append(replace(finding, replay=replay(plan_name)))
-    return replace(report, findings=tuple(replayable))
+    return replace(report, findings=tuple(replayable)).redacted(redactor)
 
 
 class _Exploration:
@@ -122,7 +127,7 @@ class _Exploration:
                 total=len(self._plans),
                 findings=len(self._finding_titles),
                 waiting=self._slots.waiting,
-                titles=self._finding_titles,
+                titles=tuple(map(self._shared.redactor.redact, self._finding_titles)),
             )
         )
 

@@ -16,6 +16,7 @@ from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.settle import NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import AlreadyExists, BadRequest, Invalid
+from pybernetes.machinery.redaction import Redactor
 
 from ..clusters import ClusterPool
 from ..core.states import Ignores
@@ -50,6 +51,7 @@ async def prepare(
     snapshot = await _set_up(pool, origin, scenario, options, launch_settings)
     objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
     initial_objects = dict(filter(None, objects))
+    secrets = [obj for key, obj in initial_objects.items() if key.resource == "secrets"]
     return SharedSetup(
         scenario=scenario,
         command=command,
@@ -59,6 +61,7 @@ async def prepare(
         snapshot=snapshot,
         initial_objects=initial_objects,
         ignores=ignores,
+        redactor=Redactor(secrets),
     )
 
 

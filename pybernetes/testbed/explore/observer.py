@@ -18,6 +18,7 @@ import orjson
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import qualified
+from pybernetes.machinery.redaction import Redactor
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.store import etcd, stores
 from pybernetes.rpc.etcd import kv_pb2
@@ -77,7 +78,7 @@ class Observer:
     """Records the changes since the watch began.
 
     `initial_objects` are those of the snapshot from which the cluster was started. `ignores` has
-    the rules that exclude objects or fields from the comparison.
+    the rules that exclude objects or fields from the comparison. `redactor` gets each Secret.
     """
 
     def __init__(
@@ -86,10 +87,12 @@ class Observer:
         channel: grpc.aio.Channel,
         initial_objects: Mapping[Key, Json],
         ignores: Ignores,
+        redactor: Redactor,
     ) -> None:
         self._channel = channel
         self._initial_objects = initial_objects
         self._ignores = ignores
+        self._redactor = redactor
         self._spec = spec
         self.revision = 0
         """The revision up to which changes have been seen."""
@@ -188,6 +191,8 @@ class Observer:
         if decoded is None:
             return
         key, last_version = decoded
+        if key.resource == "secrets":
+            self._redactor.add(last_version)
         obj = None if is_deleted else last_version
         self._words.update(words_of(f"{key.namespace} {key.name}"))
         if b"kopf" in event.kv.value and b"last-handled-conf" in event.kv.value:
@@ -244,12 +249,12 @@ class Observer:
 
 @asynccontextmanager
 async def open_observer(
-    spec: ClusterSpec, initial_objects: Mapping[Key, Json], ignores: Ignores
+    spec: ClusterSpec, initial_objects: Mapping[Key, Json], ignores: Ignores, redactor: Redactor
 ) -> AsyncIterator[Observer]:
     """Observe a cluster for the duration of a block."""
     servers = stores.servers(spec)
     async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
-        observer = Observer(spec, channel, initial_objects, ignores)
+        observer = Observer(spec, channel, initial_objects, ignores, redactor)
         observer.revision = await observer.current_revision()
         async with in_background(observer.follow()), in_background(observer.ping()):
             yield observer

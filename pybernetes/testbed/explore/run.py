@@ -24,6 +24,7 @@ from contextlib import (
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.redaction import Redactor
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
@@ -79,6 +80,8 @@ class SharedSetup:
     initial_objects: Mapping[Key, Json]
     """The snapshot's objects."""
     ignores: Ignores
+    redactor: Redactor
+    """Knows the Secrets of the snapshot and of all runs so far."""
 
 
 class Stuck(Exception):
@@ -396,7 +399,9 @@ async def open_run(shared: SharedSetup, stage: Stage) -> AsyncIterator[Run]:
         components = await shared.pool.components(spec)
         if operator.webhooks:
             await components.settle(ignore_blocked=True)
-        observer = await enter(open_observer(spec, shared.initial_objects, shared.ignores))
+        observer = await enter(
+            open_observer(spec, shared.initial_objects, shared.ignores, shared.redactor)
+        )
         run = Run(
             shared,
             spec=spec,

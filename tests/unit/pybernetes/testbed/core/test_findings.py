@@ -109,3 +109,20 @@ def test_plans_that_showed_nothing_do_not_read_as_passed() -> None:
         "",
         "Incomplete: no findings in 3 s. Plans: 1 not fired, 1 not run.",
     ]
+
+
+def test_a_finding_about_a_secret_has_no_value_but_its_test_still_tells_them_apart() -> None:
+    right, wrong = "cmlnaHQ=", "d3Jvbmc="
+    key = Key("secrets", "Secret", "ns", "a")
+    expected = (f'"{right}"',)
+    difference = Difference("field", key, ("data", "t"), expected, (f'"{wrong}"',), "", expected)
+    finding = findings.for_attempts([attempt(KILL, difference)], START)
+    assert [value for value in (right, wrong) if value in finding.text] == []
+    assert "import hashlib" in finding.code
+    verdicts = []
+
+    def wait(_kind: str, _name: str, predicate: Any, timeout_s: int) -> None:
+        verdicts.extend(predicate({"data": {"t": value}}) for value in (right, wrong))
+
+    exec(f"import hashlib\n{finding.code[-1]}", {"pyb": SimpleNamespace(wait=wait)})
+    assert verdicts == [True, False]
