@@ -7,13 +7,14 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import FrameType
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.linux.output_files import require_replaceable
 from pybernetes.linux.presence import exists, is_dir, is_file
 
 from . import docker_flags
@@ -125,7 +126,7 @@ def run_build(
     dockerfile_path = (
         data_dirs.expand(arguments.file) if arguments.file else _default_dockerfile(context)
     )
-    id_file = _writable_file("--iidfile", arguments.iidfile) if arguments.iidfile else None
+    id_file = _id_file(arguments)
     for warning in docker_flags.warnings(arguments):
         _print_to_stderr(warning)
     try:
@@ -270,7 +271,28 @@ def archive_path(arguments: argparse.Namespace) -> Path | None:
     kind = options.pop("type", "docker")
     if options or destination in ("", "-") or kind not in ("docker", "oci"):
         raise ClusterError("--output: expected FILE or type=docker,dest=FILE")
-    return _writable_file("--output", destination)
+    path = _writable_file("--output", destination)
+    require_replaceable(path, "an image archive", _is_image_archive)
+    return path
+
+
+def _is_image_archive(file: IO[bytes]) -> bool:
+    """Return whether a file is in the OCI layout, or from `docker save` before Docker 25."""
+    import tarfile
+
+    with suppress(tarfile.TarError), tarfile.open(fileobj=file, mode="r:") as tar:
+        return not {"oci-layout", "repositories"}.isdisjoint(tar.getnames())
+    return False
+
+
+def _id_file(arguments: argparse.Namespace) -> Path | None:
+    """Return the file of --iidfile, if any. Raises ClusterError and OSError."""
+    if not arguments.iidfile:
+        return None
+    path = _writable_file("--iidfile", arguments.iidfile)
+    prefix = b"sha256:"
+    require_replaceable(path, "an image's ID", lambda file: file.read(len(prefix)) == prefix)
+    return path
 
 
 def _writable_file(flag: str, text: str) -> Path:

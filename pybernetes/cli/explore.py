@@ -130,12 +130,16 @@ def _add_engine_options(parser: argparse.ArgumentParser) -> None:
 
 def _explore(arguments: argparse.Namespace) -> int:
     from pybernetes.cluster.watcher import Watcher
+    from pybernetes.linux.output_files import require_replaceable
     from pybernetes.testbed import junit
     from pybernetes.testbed.explore.scenario import ExploreError
 
     scenario_name = arguments.scenario
-    junit_file = arguments.junit
+    junit_file = None  # until the file has been checked, not even an error is written to it
     try:
+        if arguments.junit:
+            require_replaceable(arguments.junit, "a JUnit report", junit.is_report)
+            junit_file = arguments.junit
         # Write a placeholder first: a bad path then fails early, and no older report survives.
         if junit_file:
             junit_file.parent.mkdir(parents=True, exist_ok=True)

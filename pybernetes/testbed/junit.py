@@ -1,6 +1,7 @@
 """Formats the report of `pybernetes explore` as JUnit XML, for `--junit`."""
 
 import re
+from typing import IO
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from .core.plans import UNDISTURBED
@@ -8,6 +9,14 @@ from .core.report import Outcome, Report
 
 _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 """Matches what XML forbids: most control characters, surrogates, U+FFFE and U+FFFF."""
+HEAD_BYTES = 1024
+"""The root element of a report begins within this many bytes."""
+
+
+def is_report(file: IO[bytes]) -> bool:
+    """Return whether a file is a JUnit report, of this or another program."""
+    head = file.read(HEAD_BYTES)
+    return head.startswith(b"<") and b"<testsuite" in head
 
 
 def of_report(name: str, report: Report) -> bytes:

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO
+from typing import IO, BinaryIO
 
 import grpc
 
@@ -16,10 +16,12 @@ from pybernetes.component.config import check_address
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.linux.files import sync
+from pybernetes.linux.output_files import require_replaceable
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
 
 from ..config import members
+from ..core.snapshot import MAGIC
 from ..storage.directory import WrongDirectory
 from ..storage.disk import DiskFailed
 from . import backups
@@ -86,11 +88,17 @@ def build_parser() -> argparse.ArgumentParser:
 def _save(arguments: argparse.Namespace) -> str:
     check_address(arguments.endpoint, "--endpoint")
     tls = tls_files(arguments.tls_ca, arguments.tls_cert, arguments.tls_key)
+    require_replaceable(arguments.file, "a snapshot of the store", _is_snapshot)
     partial_file = arguments.file.with_name(arguments.file.name + ".part")
     asyncio.run(_download(arguments.endpoint, tls, partial_file))
     status = backups.status(partial_file)
     partial_file.replace(arguments.file)
     return f"saved revision {status.revision}, {status.keys} keys, {status.bytes} bytes"
+
+
+def _is_snapshot(file: IO[bytes]) -> bool:
+    magic_of_any_version, _, _ = MAGIC.rpartition(b" ")
+    return file.read(len(magic_of_any_version)) == magic_of_any_version
 
 
 async def _download(endpoint: str, tls: TlsFiles | None, path: Path) -> None:
