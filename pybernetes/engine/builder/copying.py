@@ -34,7 +34,7 @@ from .headers import header_of_file, header_of_member, new_header
 from .layer_tar import LayerTar, Member
 from .path_limits import check_path_depth
 from .placement import Placement
-from .source_archives import DAMAGE_ERRORS, is_archive, open_archive
+from .source_archives import damage_errors, is_archive, open_archive
 
 DOWNLOAD_MODE = 0o600
 HEREDOC_MODE = 0o644
@@ -158,7 +158,7 @@ class _Copier:
                     # Skip the archive's "." entry: the destination keeps its own owner and mode.
                     if clean_path(member.name):
                         yield from self._unpack_member(tar, member, unpack_root)
-        except DAMAGE_ERRORS as error:
+        except damage_errors() as error:
             raise ValueError(f"the archive {name} is damaged: {error}") from error
 
     def _unpack_member(

@@ -10,7 +10,7 @@ from pybernetes.linux.users import Ids
 from ..images.layers import Pieces
 from ..images.tar_format import CHUNK_BYTES, END_OF_ARCHIVE, encode_header, padding
 from .path_limits import check_name
-from .source_archives import DAMAGE_ERRORS
+from .source_archives import damage_errors
 
 
 class Member(NamedTuple):
@@ -56,7 +56,7 @@ class LayerTar:
         while remaining:
             try:
                 data = content.read(min(CHUNK_BYTES, remaining))
-            except DAMAGE_ERRORS as error:  # from an archive that a Dockerfile's ADD unpacks
+            except damage_errors() as error:  # from an archive that a Dockerfile's ADD unpacks
                 raise ValueError(f"the archive with {header.name} is damaged: {error}") from error
             if not data:
                 raise ValueError(f"the source of {header.name} has changed while it was read")

@@ -8,6 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO
 
+from pybernetes.primitives.compression import MissingCompression
+
 from ..core.manifests import ImageError
 from .tar_format import CHUNK_BYTES, MAGIC_BYTES, StrictHeader, decompress
 
@@ -33,7 +35,10 @@ def open_files(path: Path) -> Iterator[OpenFile]:
         return
     with ExitStack() as stack:
         source = stack.enter_context(path.open("rb"))
-        file = decompress(source, source.peek(MAGIC_BYTES))
+        try:
+            file = decompress(source, source.peek(MAGIC_BYTES))
+        except MissingCompression as error:
+            raise ImageError(str(error)) from error
         is_compressed = file is not source
         # Members are read in any order, which needs an uncompressed file that can seek.
         if is_compressed or not source.seekable():

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from tarfile import TarInfo
 from typing import IO, Any, Self
 
+from pybernetes.primitives.compression import ZSTD
+
 CHUNK_BYTES = 1 << 20
 """How much of a file is held in memory at once."""
 ENCODING = "utf-8"
@@ -26,16 +28,14 @@ ZSTD_SKIPPABLE_MAGIC = b"\x2a\x4d\x18"
 def decompress(file: IO[bytes], magic: bytes) -> Any:
     """Wrap a gzip or zstd file in a reader that decompresses it; return any other file as it is.
 
-    `magic` holds the file's first `MAGIC_BYTES` bytes.
+    `magic` holds the file's first `MAGIC_BYTES` bytes. Raises MissingCompression.
     """
     if magic.startswith(GZIP_MAGIC):
         from isal import igzip
 
         return igzip.open(file, "rb")  # type: ignore[no-untyped-call]
     if magic.startswith(ZSTD_MAGIC) or magic[1:].startswith(ZSTD_SKIPPABLE_MAGIC):
-        from compression import zstd
-
-        return zstd.open(file, "rb")
+        return ZSTD.load().open(file, "rb")
     return file
 
 

@@ -21,6 +21,7 @@ from pybernetes.linux import (
     namespaces,
     users,
 )
+from pybernetes.primitives.compression import MissingCompression
 
 from .extraction import Extractor
 from .layer_reader import LayerError, LayerReader
@@ -64,7 +65,7 @@ def main(directory: str, bytes_max: str, records_owners: str) -> int:
         report = _unpack(directory, int(bytes_max), records_owners=bool(records_owners))
         output = json.dumps(report)
         exit_code = 0
-    except LayerError as error:
+    except (LayerError, MissingCompression) as error:
         output = str(error)
     except Exception as error:  # tarfile and each decompressor have errors of their own
         output = f"damaged: {str(error) or type(error).__name__}"

@@ -1,6 +1,6 @@
 """Moves the volumes and images of a saved cluster into and out of its archive.
 
-Two programs pack and unpack the parts, whose frames they compress with Zstandard: the modules
+Two programs pack and unpack the parts, and compress their frames: the modules
 `volumes` and `images`. They are child processes, because a rootless user can read and own the files
 of all container users only in a user namespace. Each has two commands, and writes the cause of a
 failure to standard error:
@@ -13,13 +13,14 @@ This module has both sides. The parent calls `pack` and `unpack`. The programs u
 and `Source`.
 """
 
+import gzip
 import os
 import select
 import subprocess
 import sys
+import zlib
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from compression import zstd
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -31,7 +32,12 @@ from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.prctl import die_with_parent
 from pybernetes.primitives.batches import batches
+from pybernetes.primitives.compression import ZSTD, MissingCompression
 
+from .archive import GZIP_MAGIC
+
+GZIP_WBITS: Final = zlib.MAX_WBITS | 16
+"""The setting that makes zlib expect a gzip header."""
 FRAME_BYTES: Final = 4 << 20
 """A frame ends once it has this much uncompressed data."""
 FRAME_BYTES_MAX: Final = 64 << 20
@@ -47,11 +53,15 @@ Frames = Generator[tuple[str, bytes]]
 
 
 def compress(contents: Iterable[bytes]) -> Iterator[bytes]:
-    """Compress each byte string into a frame, in parallel; yield the frames in order."""
+    """Compress each byte string into a frame, in parallel; yield the frames in order.
+
+    The frames are in Zstandard, or in gzip if this Python lacks that.
+    """
+    compress_frame = ZSTD.load().compress if ZSTD.is_available() else gzip.compress
     pending: deque[Future[bytes]] = deque()
     with ThreadPoolExecutor(COMPRESSION_THREADS) as pool:
         for content in contents:
-            pending.append(pool.submit(zstd.compress, content, COMPRESSION_LEVEL))
+            pending.append(pool.submit(compress_frame, content, COMPRESSION_LEVEL))
             if len(pending) > COMPRESSION_THREADS:
                 yield pending.popleft().result()
         yield from (future.result() for future in pending)
@@ -78,19 +88,32 @@ class Source:
         return (os.pread(self._descriptor, size, offset) for offset, size in self.places[part])
 
     def contents(self, part: str) -> Iterator[bytes]:
-        """Yield the content of each frame. Raises ValueError."""
+        """Yield the content of each frame. Raises ValueError and MissingCompression."""
         for frame in self.frames(part):
-            reader = zstd.ZstdDecompressor()
-            content = reader.decompress(frame, FRAME_BYTES_MAX)
-            if not reader.eof:
-                raise ValueError(f"a frame of the part {part!r} is incomplete or too large")
-            yield content
+            yield _decompress(frame, part)
 
     def values[T](self, part: str, kind: type[T]) -> Iterator[T]:
         """Yield the values of a part whose frames are MessagePack lists. Raises ValueError."""
         decoder = msgspec.msgpack.Decoder(list[kind])  # type: ignore[valid-type]
         for content in self.contents(part):
             yield from decoder.decode(content)
+
+
+def _decompress(frame: bytes, part: str) -> bytes:
+    if frame.startswith(GZIP_MAGIC):
+        reader = zlib.decompressobj(GZIP_WBITS)
+        damage_error = zlib.error
+    else:
+        zstd = ZSTD.load()
+        reader = zstd.ZstdDecompressor()
+        damage_error = zstd.ZstdError
+    try:
+        content = reader.decompress(frame, FRAME_BYTES_MAX)
+    except damage_error as error:
+        raise ValueError(str(error)) from error
+    if not reader.eof:
+        raise ValueError(f"a frame of the part {part!r} is incomplete or too large")
+    return content
 
 
 def emit_values(part: str, values: Iterable[object]) -> None:
@@ -140,10 +163,12 @@ def end_with_parent(parent_pipe: int) -> None:
 
 @contextmanager
 def decoding() -> Iterator[None]:
-    """Convert the errors of invalid parts to ClusterError."""
+    """Convert the errors of invalid or unreadable parts to ClusterError."""
     try:
         yield
-    except (ValueError, OverflowError, msgspec.DecodeError, zstd.ZstdError) as error:
+    except MissingCompression as error:
+        raise ClusterError(str(error)) from None
+    except (ValueError, OverflowError, msgspec.DecodeError) as error:
         raise ClusterError(f"the archive is damaged: {error}") from None
 
 

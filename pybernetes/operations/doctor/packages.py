@@ -13,6 +13,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from pybernetes.cluster import overwritten_modules
+from pybernetes.primitives import compression
 
 from .checks import ERROR, OK, WARNING, Check
 
@@ -20,6 +21,8 @@ from .checks import ERROR, OK, WARNING, Check
 def checks() -> list[Check]:
     """Return an error for each unmet requirement and overwritten module; one OK if there are
     none.
+
+    A warning follows for each compression module that this Python lacks.
     """
     try:
         package = metadata.distribution("pybernetes")
@@ -29,7 +32,11 @@ def checks() -> list[Check]:
     errors = list(_check_requirements(package, set()))
     for conflict in overwritten_modules.find():
         errors.append(Check("packages", ERROR, conflict.cause, conflict.fix))
-    return errors or [Check("packages", OK, "all have supported versions")]
+    results = errors or [Check("packages", OK, "all have supported versions")]
+    for optional in compression.OPTIONAL:
+        if not optional.is_available():
+            results.append(Check("packages", WARNING, optional.cause, optional.fix))
+    return results
 
 
 def _install_command(requirement: str) -> str:
