@@ -39,6 +39,8 @@ def add_command(commands: Commands) -> None:
     prune = subcommands.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
+    help = "also free the loaded images of stopped clusters that were moved, or deleted with rm"
+    prune.add_argument("--moved", action="store_true", help=help)
     # `removes=True` marks a destructive command, for which the CLI does not take the cluster from
     # the kubeconfig.
     remove.set_defaults(subcommand="remove", removes=True)
@@ -113,12 +115,17 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 
 def _prune(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.images.stored_images import prune_images
+    from pybernetes.operations.images.stored_images import missing_clusters, prune_images
 
     spec = existing_cluster(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
-    freed_bytes = prune_images(spec, with_names=arguments.all)
+    freed_bytes = prune_images(spec, with_names=arguments.all, with_moved=arguments.moved)
     print(f"Freed {_format_size(freed_bytes)}")
+    if directories := missing_clusters():
+        print("Kept the loaded images of the clusters that have left these directories:")
+        for directory in directories:
+            print(f"  {directory}")
+        print("If they were deleted and not moved, run `pybernetes images prune --moved`.")
     return 0
 
 

@@ -11,6 +11,7 @@ LAYER is any layer's name, which is the name of its directory under `layers/`.
   first letter.
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use.
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept.
+- `pins/`: the layers that are kept for a cluster that has been moved (see `pins`).
 - `images/`, `names/`: more images whose layers are kept. If the store is private to one cluster,
   they are that cluster's images. In a shared store, the user has built them without a cluster.
 - `version`: the last of the `migrations` that the store has taken.
@@ -50,7 +51,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..container import read_record
 from ..host import container_files, directory_locks, usage
-from . import migrations, seals
+from . import migrations, pins, seals
 from .layer_kinds import KINDS, is_machine_root
 from .seals import Seal
 
@@ -362,6 +363,8 @@ class LayerStore:
                 referenced |= _layers_named_in(link)
             else:
                 link.unlink(missing_ok=True)
+        for pin in pins.of_missing_clusters(self.path):
+            referenced.update(pin.layer_names)
         return referenced
 
     def _discard_unlocked(self, names: Collection[str]) -> None:

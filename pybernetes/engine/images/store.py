@@ -3,6 +3,7 @@
 - `images/ID.json`: an image's config and layers
 - `names/HASH.json`: maps a name to an image, with the credentials that pulled it
 - `shared`: the path of the cluster's `LayerStore`; without this file, the layers are kept here
+- `pin`: see `pins`
 
 An image exists only while its record and all its layers do. It stays as long as it has a name or a
 container. Every change to the records holds the exclusive lock of the `LayerStore`.
@@ -25,7 +26,7 @@ from ..container import read_record
 from ..core.configuration import Configuration, configuration
 from ..host import directory_locks, user_namespace
 from ..host.owner_keeping import OwnerKeeping
-from . import location
+from . import location, pins
 from .layer_kinds import kind
 from .layer_store import LayerStore, records
 
@@ -130,6 +131,22 @@ class Store:
                 replace_file(self.path / "shared", os.fsencode(shared_path), fsync=False)
         with self.layers.exclusive():
             self._register_with_layer_store()
+            if pins.has_moved(self.layers.path, self.path):
+                self._write_pin()
+
+    def pin(self) -> None:
+        """Make a shared store keep the loaded images, even if this directory is moved."""
+        with self.layers.exclusive():
+            self._write_pin()
+
+    def unpin(self) -> None:
+        """Undo `pin`, before this directory is deleted."""
+        with self.layers.exclusive():
+            pins.remove(self.layers.path, self.path)
+
+    def _write_pin(self) -> None:
+        loaded = [entry.image for entry in self.images() if entry.is_loaded]
+        pins.write(self.layers.path, self.path, {name for image in loaded for name in image.layers})
 
     def _register_with_layer_store(self) -> None:
         """Make a shared store keep this cluster's layers. The caller holds that store's lock."""
@@ -225,6 +242,8 @@ class Store:
         with self.layers.exclusive():
             for name in names:
                 self._write_name(name, image, is_implied=has_tag and "@" in name)
+            if not image.digest and pins.is_pinned(self.path):
+                self._write_pin()
 
     def _write_name(self, name: str, image: StoredImage, *, is_implied: bool) -> None:
         keys = set(image.keys)

@@ -14,7 +14,7 @@ from pathlib import Path
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.builder.cache import BuildCache
 from pybernetes.engine.core.references import parse as parse_reference
-from pybernetes.engine.images import built, location
+from pybernetes.engine.images import built, location, pins
 from pybernetes.engine.images.layer_store import BUILDS, LayerStore
 from pybernetes.engine.images.store import ImageEntry, Store
 from pybernetes.primitives.dataclass import dataclass
@@ -123,11 +123,19 @@ def remove_user_images() -> list[str]:
     return sorted(names)
 
 
-def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
+def missing_clusters() -> list[Path]:
+    """Return the former data directories of the clusters for which only a pin keeps images."""
+    shared_directory = location.configured()
+    found = pins.of_missing_clusters(shared_directory) if shared_directory else []
+    return sorted({pin.cluster.parent for pin in found if pin.layer_names})
+
+
+def prune_images(spec: ClusterSpec | None, *, with_names: bool, with_moved: bool = False) -> int:
     """Free the disk space that no cluster needs, and return the freed bytes.
 
     This removes the cluster's unused nameless images, the layers that no image refers to, and the
     build cache. `with_names` also removes the cluster's unused images that have a name.
+    `with_moved` also frees the images of the `missing_clusters`.
     """
     # The cluster's store exists if it has a directory for image names or for builds.
     has_store = spec and any((spec.image_store / name).exists() for name in ("names", BUILDS))
@@ -150,6 +158,10 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
 
     freed_mount_bytes = 0
     for layers in layer_stores:
+        with layers.exclusive():
+            for pin in pins.of_missing_clusters(layers.path):
+                if with_moved or not pin.layer_names:
+                    pin.file.unlink()
         layers.sweep(keep_bytes=0)
         built.cluster_builds(layers).forget_incomplete()
         freed_mount_bytes += BuildCache(layers).mounts.trim(keep_bytes=0)

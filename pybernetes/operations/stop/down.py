@@ -12,6 +12,7 @@ from pybernetes.linux.pids import is_killed, wait_gone
 from pybernetes.linux.presence import exists
 
 from ..systemd import service as systemd
+from . import image_pins
 
 STOP_TIMEOUT_S = 60
 
@@ -26,6 +27,8 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             _stop_in_order(spec, remove_pods=remove_pods)
         finally:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
+        if not remove_pods:
+            image_pins.pin(spec.data_dir)
         variables.save_in_spec(spec)
         launch.forget(spec)
 

@@ -9,6 +9,7 @@ from pybernetes.linux.presence import exists, is_dir
 from pybernetes.linux.removal import require_no_mounts
 
 from ..systemd import service as systemd
+from . import image_pins
 from .down import may_have_cluster, stop, stop_without_spec
 
 
@@ -26,6 +27,7 @@ def purge(directory: Path, *, keeps_directory: bool = False) -> None:
     systemd.remove(directory)
     marker = directory / leftover_files.PURGED
     _mark_as_purged(marker)
+    image_pins.unpin(directory)
     # cluster.json last, so that a purge can also be repeated if a full disk has refused the marker
     entries.sort(key=lambda entry: entry.name == "cluster.json")
     for entry in entries:

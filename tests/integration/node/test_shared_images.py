@@ -113,6 +113,32 @@ def test_layers_are_shared_outlive_their_clusters_and_are_freed_on_request(
     assert (main(["images", "prune"]), contents()) == (0, [])
 
 
+def test_a_moved_cluster_keeps_its_loaded_images_until_it_is_known_to_be_gone(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def prune(*flags: str) -> list[str]:
+        assert main(["images", "prune", *flags]) == 0
+        return contents()
+
+    moved = Cluster(tmp_path / "old", capsys)
+    moved.load("app:1", "before")
+    moved.run("down")
+    moved.load("app:2", "after")
+    # This is a move to another disk, and a new cluster takes the old place.
+    moved.path = shutil.copytree(moved.path, tmp_path / "new", symlinks=True)
+    shutil.rmtree(tmp_path / "old")
+    successor = Cluster(tmp_path / "old", capsys)
+    successor.load("other:1", "other")
+    successor.run("down")
+    assert prune() == ["after", "before", "other"]
+    assert f"  {tmp_path}/old\n" in capsys.readouterr().out
+    assert moved.names() == ["app:1", "app:2"]
+    assert prune("--moved") == ["after", "before", "other"]
+    moved.run("down", "--purge")
+    shutil.rmtree(successor.path)
+    assert (prune(), prune("--moved")) == (["other"], [])
+
+
 def test_a_deleted_store_costs_only_another_load(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -197,8 +197,9 @@ class History:
             shutil.rmtree(new) if old.exists() else new.rename(old)
             return
         if old.exists():
+            # The store learns of a duplicate only from a command on it.
             replace(cluster, directory=old).purge()
-        self._model.is_unregistered = True
+            self._model.is_unregistered = True
 
     def damage(self) -> None:
         """Damage an archive, a volume, or the image store."""
