@@ -44,16 +44,15 @@ def _backup(arguments: argparse.Namespace) -> int:
     location, name = archive_location(spec, requested)
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
-    is_named_by_user = name in requested
-    replacement_note = saving.check_replaceable(target, name) if is_named_by_user else ""
     # A store member on this machine is read from its files if it does not run: the cluster is down,
     # or this machine is fenced.
     is_offline = spec.stores and (saving.is_down(spec) or spec.fenced_by)
     state = saving.read_offline(spec).state if is_offline else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")
-    if replacement_note:
-        print(replacement_note)
+    if saved.replaced:
+        time = saved.replaced.time
+        print(f"It replaces the backup of {time}; name a directory to keep earlier backups.")
     print(f"It has {saved.keys} keys at revision {saved.manifest.revision}", end="")
     print(f", in {saved.size_bytes / 1e6:.2f} MB. {NO_VOLUMES}")
     print("It has every Secret and the cluster's private keys: keep it private.")

@@ -251,17 +251,25 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
+    from pybernetes.operations.backup import ownership
+    from pybernetes.operations.backup.archive import HEAD_BYTES
+
     spec = replace(existing_cluster(arguments), name=name_of(container.directory))
     location, name = backup.archive_location(spec, arguments.destination or os.curdir)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
+    target = Directory(Path(location))
     with (
         container.started(),
         container.temporary(HOST_FILES + str(Path(location, name))) as archive,
-        Directory(Path(location)).create(name) as file,
+        target.create(name) as file,
     ):
         output = "".join(container.lines(["backup", archive]))
         engine.docker("exec", container.name, "cat", archive, stdout=file)
+        # Only the container knows the cluster's keys, so the new archive has to tell them.
+        file.seek(0)
+        origin = ownership.parse_origin(file.read(HEAD_BYTES), target.url(name))
+        ownership.require_replaceable(target, name, origin)
     print(output, end="")
 
 

@@ -30,7 +30,6 @@ def _save(arguments: argparse.Namespace) -> int:
     if not name or os.path.isdir(file):
         raise ClusterError(f"{arguments.file!r} is not the name of a file")
     target = destinations.destination(location, spec.data_dir)
-    saving.check_replaceable(target, name)
     # Cancelling the save removes the partial file, but asyncio cancels only on SIGINT, and only if
     # that has its default handler. So restore this handler, and turn SIGTERM into SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)

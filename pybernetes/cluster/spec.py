@@ -90,7 +90,7 @@ class ClusterSpec(ClusterSettings):
     first_subnet: int = 1
     """The index of the first node's /24 in the pod network."""
     cluster_id: str = ""
-    """Identifies a multi-machine cluster across restores and CA rotations."""
+    """Identifies a multi-machine cluster, or a copy, across restores and CA rotations."""
     epoch: int = 0
     """The cluster epoch, incremented by each restore and each recovery from quorum loss."""
     fenced_by: str = ""

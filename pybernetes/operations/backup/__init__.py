@@ -1,6 +1,7 @@
 """Backup, restore, copies and quorum recovery. See docs/backup.md and docs/copies.md.
 
 - A backup is one verified `archive` with the store's keys, the CAs and the settings.
+- An archive replaces only one of the same kind and cluster (`ownership`).
 - A restore puts a backup in the cluster's place. It starts a new epoch, which fences the former
   control-plane machines (see `machines.fencing`).
 - A drill (`restore --copy`) is an independent cluster from a backup, with new CAs.

@@ -6,8 +6,8 @@ that, and never uses a name from the archive as a path.
 
 A backup has format 1, and is gzipped. A saved cluster has format 2. It adds its volumes and images
 as "parts". A part is a named byte stream, cut into separately compressed pieces called "frames".
-The frames come before SHA256SUMS, as parts/NAME/000001.zst and so on. Format 2 is not gzipped as a
-whole, so that a reader can skip the image layers that its machine already has.
+The frames come before SHA256SUMS, as parts/NAME/000001.zst (or .gz) and so on. Format 2 is not
+gzipped as a whole, so that a reader can skip the image layers that its machine already has.
 """
 
 import gzip
@@ -44,19 +44,17 @@ MEMORY_FACTOR = 3
 """A restore needs about three times the size of the keys and values in memory."""
 BLOCK_BYTES = tarfile.BLOCKSIZE
 GZIP_MAGIC = b"\x1f\x8b"
-GZIP_WBITS = zlib.MAX_WBITS | 16
-"""The setting that makes zlib expect a gzip header."""
 GZIP_LEVEL = 3
 """Higher levels take twice as long and save a tenth."""
 SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
-HEAD_BYTES = 64 << 10
-"""The manifest is sure to lie within this many bytes from the start of an archive."""
+HEAD_BYTES = FILE_BYTES_MAX + (1 << 20)
+"""The first two files are sure to lie within this many bytes from the start of an archive."""
 REVISION_MAX = 2**62
 """The largest store revision that a manifest may state."""
 TTL_MAX_S = 9_000_000_000
 FRAMES_MAX = 500_000
 """The number of frames that SHA256SUMS has room to list: 2 TB of uncompressed data."""
-_FRAME_NAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
+_FRAME_NAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.(zst|gz)")
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +66,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     time: str
     machine: str
     revision: Annotated[int, msgspec.Meta(ge=1, le=REVISION_MAX)]
+    backup_id: str = ""
+    """See `ownership.ID_FILE`. It is empty in the archives of 0.6.0 and earlier."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,12 +88,6 @@ class _ManifestVersion(msgspec.Struct, frozen=True):
 
     format: int
     version: str
-
-
-class _ManifestTime(_ManifestVersion, frozen=True):
-    """The manifest fields that `time_of` reads."""
-
-    time: str
 
 
 class _Invalid(Exception):
@@ -129,7 +123,8 @@ class Writer:
         self._frame_count += 1
         if self._frame_count > FRAMES_MAX:
             raise ClusterError("cannot save more than 2 TB of volumes and images")
-        self._add_file(f"parts/{part}/{self._frame_count:06d}.zst", frame)
+        suffix = "gz" if frame.startswith(GZIP_MAGIC) else "zst"
+        self._add_file(f"parts/{part}/{self._frame_count:06d}.{suffix}", frame)
 
     def finish(self) -> None:
         """Complete the archive. The file stays open."""
@@ -168,16 +163,18 @@ def read(file: IO[bytes], location: str) -> Backup:
     return _read_archive(file, location, keeps_keys=True)
 
 
-def time_of(head: bytes) -> str | None:
-    """Return the time of the archive that starts with `head`; None for any other file."""
+def parse_head(head: bytes) -> tuple[Manifest, bytes]:
+    """Return the manifest and control-plane.json from an archive's start. Raises ValueError."""
+    stream = io.BytesIO(head)
+    is_gzipped = head.startswith(GZIP_MAGIC)
+    files = _read_files(gzip.GzipFile("", "rb", fileobj=stream) if is_gzipped else stream)
     try:
-        if head.startswith(GZIP_MAGIC):
-            head = zlib.decompressobj(GZIP_WBITS).decompress(head, HEAD_BYTES)
-        _, manifest_json = next(_read_files(io.BytesIO(head)))
-        time = _decode(MANIFEST, manifest_json, _ManifestTime).time
-    except _Invalid, EOFError, zlib.error:
-        return None
-    return time if time.isprintable() else None
+        _, manifest_json = next(files)
+        name, control_plane = next(files, (SUMS, b""))
+        _require_name(name, CONTROL_PLANE)
+        return _parse_manifest(manifest_json), control_plane
+    except (_Invalid, EOFError, gzip.BadGzipFile, zlib.error) as error:
+        raise ValueError(str(error)) from error
 
 
 def _read_archive(file: IO[bytes], location: str, *, keeps_keys: bool) -> Backup:

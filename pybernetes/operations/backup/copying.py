@@ -22,6 +22,7 @@ from pybernetes.engine.images.store import Store
 from pybernetes.linux.files import sync_directory
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
+from ..machines.local import new_cluster_id
 from ..stop.purge import purge
 from . import (
     archive,
@@ -30,6 +31,7 @@ from . import (
     outside,
     parts,
     progress,
+    reclaiming,
     relocation,
     replacing,
     restoring,
@@ -73,6 +75,7 @@ def create(
         # Drop the endpoints and leases of the original's control plane.
         records = takeover.restored_keys(backup.keys, spec, is_drill=False)
         report_lines = _relocate_records(records, original, spec)
+        reclaiming.retain_external_storage(records)
         pods_to_await = relocation.power_off(records, spec)
         # Then write them. A failure must not remove a directory that the user has provided, which
         # may be a mount point.
@@ -175,6 +178,7 @@ def _spec_of_copy(
     spec = replace(
         original,
         name=name,
+        cluster_id=new_cluster_id(),  # so that the copy cannot replace the original's archives
         context=data_dirs.context_of(original.data_dir),
         api_address=LOOPBACK,
         api_port=ports.free_port(),

@@ -32,9 +32,10 @@ from . import (
     control_plane,
     destinations,
     locations,
+    ownership,
     progress,
+    reclaiming,
     replacing,
-    retention,
     settings,
     takeover,
 )
@@ -49,7 +50,7 @@ REPLACED_ENTRIES = (
     "kubeconfig",
     f"run/{launch.FILE}",
     backup_history.FILE,
-    retention.ID_FILE,
+    ownership.ID_FILE,
     local.ROSTER,
     local.JOINING,
     local.REMOVED,
@@ -101,9 +102,10 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     if not (request.is_drill or request.replaces):
         _refuse_responding(other_servers)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
-    backup = replace(
-        backup, keys=takeover.restored_keys(backup.keys, spec, is_drill=request.is_drill)
-    )
+    records = takeover.restored_keys(backup.keys, spec, is_drill=request.is_drill)
+    if request.is_drill:
+        reclaiming.retain_external_storage(records)
+    backup = replace(backup, keys=records)
     with replacing.exclusive(directory):
         if existing is not None:
             _refuse_running(existing)  # it may have been started since the first check

@@ -1,22 +1,15 @@
 """Writes one scheduled backup, and deletes the archives that are beyond retention."""
 
 import re
-import secrets
 from collections.abc import Iterable
+from dataclasses import replace
 
 from pybernetes.cluster import backup_history
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.linux.files import replace_file
 
-from . import saving, settings
-from .destinations import PARTIAL, SUFFIX, destination
-
-ID_FILE = "backup-id"
-"""The file with the ID used in scheduled archive names.
-
-It is not backed up, so a restored copy of a cluster never deletes the original's archives.
-"""
-ID_BYTES = 6
+from . import ownership, saving, settings
+from .destinations import PARTIAL, SUFFIX, Destination, destination
+from .ownership import Origin
 
 
 def back_up_on_schedule(spec: ClusterSpec) -> bool:
@@ -26,18 +19,22 @@ def back_up_on_schedule(spec: ClusterSpec) -> bool:
     """
     try:
         settings.use_saved_credentials(spec)
-        prefix = f"{saving.name_prefix(spec)}{_read_or_create_id(spec)}-"
+        backup_id = ownership.ensure_backup_id(spec)
+        if not backup_id:  # without it, the names of other clusters' archives could match
+            raise ClusterError(f"cannot write to {spec.data_dir}: its disk is full or read-only")
+        prefix = f"{saving.name_prefix(spec)}{backup_id}-"
         target = destination(spec.backup_to, spec.data_dir)
         name = saving.archive_name(prefix)
-        time = saving.save(spec, target, name).manifest.time
+        saved = saving.save(spec, target, name)
+        time = saved.manifest.time
         backup_history.update(spec, time=time, destination=target.url(name))
     except (ClusterError, OSError) as error:
         backup_history.record_failure(spec, str(error))
         return False
     schedule_fields = {"scheduled_time": time, "scheduled_to": spec.backup_to}
     try:
-        for old_name in expired(target.names(prefix), prefix, name, spec.backup_keep):
-            target.delete(old_name)
+        old_names = expired(target.names(prefix), prefix, name, spec.backup_keep)
+        delete_own(target, old_names, saved.origin)
         backup_history.update(spec, **schedule_fields, failing=False)
     except (ClusterError, OSError) as error:
         # The backup counts as done, so that it is not retried early. Each retry would add an
@@ -65,8 +62,21 @@ def expired(names: Iterable[str], prefix: str, newest: str, keep: int) -> list[s
     return surplus + interrupted
 
 
-def _read_or_create_id(spec: ClusterSpec) -> str:
-    file = spec.data_dir / ID_FILE
-    if not file.exists():
-        replace_file(file, secrets.token_hex(ID_BYTES).encode())
-    return file.read_text().strip()
+def delete_own(target: Destination, names: Iterable[str], own: Origin) -> None:
+    """Delete those of the `expired` files that are this cluster's backups.
+
+    Afterwards, raises ClusterError if any other file was kept.
+    """
+    refusals = []
+    for name in names:
+        try:
+            if not name.endswith(PARTIAL) and (found := ownership.read_origin(target, name)):
+                # An earlier release's archive has the backup ID only in its name.
+                found = replace(found, backup_id=found.backup_id or own.backup_id)
+                ownership.require_own(found, own, target.url(name))
+        except ClusterError as error:
+            refusals.append(str(error))
+        else:
+            target.delete(name)
+    if refusals:
+        raise ClusterError(f"{refusals[0]}; move it away, or delete it")

@@ -13,12 +13,20 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, nullcontext
+from contextlib import (
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    nullcontext,
+)
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
 import grpc
+import msgspec
 
 import pybernetes
 from pybernetes.cluster import fault_record, plan, run_dir, store_data
@@ -40,9 +48,10 @@ from pybernetes.uninterrupted import in_thread
 
 from .. import activity
 from ..store import etcd, stores
-from . import archive, control_plane, engine_images, outside, parts
+from . import archive, control_plane, engine_images, outside, ownership, parts
 from .archive import Manifest
 from .destinations import SUFFIX, Destination
+from .ownership import Origin
 from .relocation import ENCRYPTED
 
 PAGE_BYTES = 4 << 20
@@ -57,6 +66,9 @@ class Saved:
     manifest: Manifest
     keys: int
     size_bytes: int
+    origin: Origin
+    replaced: Origin | None
+    """The earlier archive of that name, if there was one."""
     paused: int = 0
     """The number of containers that were paused."""
     paused_s: float = 0.0
@@ -76,10 +88,7 @@ def archive_name(prefix: str) -> str:
 
 def save(spec: ClusterSpec, target: Destination, name: str, state: State | None = None) -> Saved:
     """Write an archive of `state`, or else of the running store. Raises ClusterError or OSError."""
-    with (
-        target.create(name) as file,
-        closing(_ArchiveBuilder(spec, file, archive.FORMAT)) as builder,
-    ):
+    with _new_archive(spec, target, name, archive.FORMAT) as builder:
         asyncio.run(_copy_keys(spec, builder, state))
         return builder.finish(target.url(name))
 
@@ -115,10 +124,7 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
                     builder.add_frame("volumes", *part_and_frame)
         return paused, time.monotonic() - started_s
 
-    with (
-        target.create(name) as file,
-        closing(_ArchiveBuilder(spec, file, archive.FORMAT_WITH_PARTS)) as builder,
-    ):
+    with _new_archive(spec, target, name, archive.FORMAT_WITH_PARTS) as builder:
         paused, paused_s = asyncio.run(copy_objects_and_volumes(builder))
         if is_down and run_dir.supervisor_pid(spec.run) is not None:
             raise ClusterError("the cluster was started while it was being saved; try again")
@@ -129,6 +135,18 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             builder.add_images(engine_images.pack(spec, runtime, builder.images))
         saved = builder.finish(target.url(name))
     return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
+
+
+@contextmanager
+def _new_archive(
+    spec: ClusterSpec, target: Destination, name: str, format: int
+) -> Iterator[_ArchiveBuilder]:
+    """Yield the builder of an archive, which may replace only an earlier one of its own."""
+    with target.create(name) as file, closing(_ArchiveBuilder(spec, file, format)) as builder:
+        builder.replaced = ownership.require_replaceable(target, name, builder.origin)
+        yield builder
+        # A save can take minutes, during which another command may have written the file.
+        ownership.require_replaceable(target, name, builder.origin)
 
 
 def _require_directories(spec: ClusterSpec, records: Iterable[KeyValue]) -> None:
@@ -152,24 +170,6 @@ def _was_killed(spec: ClusterSpec) -> bool:
     uptime_s = float(Path("/proc/uptime").read_text().split()[0])
     booted_s = SystemClock().now().timestamp() - uptime_s
     return any(pid_file.stat().st_mtime > booted_s for pid_file in spec.run.glob("*.pid"))
-
-
-def check_replaceable(target: Destination, name: str) -> str:
-    """Return a note for the user about the file that saving to `name` would replace.
-
-    Return "" if there is no such file. Raises ClusterError if the file is not a backup.
-    """
-    first_bytes = target.head(name, archive.HEAD_BYTES)
-    if first_bytes is None:
-        return "An earlier file of that name could not be read; if there was one, it was replaced."
-    if not first_bytes:  # there is no such file, or it is empty
-        return ""
-    if (backup_time := archive.time_of(first_bytes)) is None:
-        raise ClusterError(
-            f"{target.url(name)} exists and is not a backup archive; delete it,"
-            " or choose another name"
-        )
-    return f"It replaces the backup of {backup_time}; name a directory to keep earlier backups."
 
 
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
@@ -196,10 +196,20 @@ class _ArchiveBuilder:
     """An archive that is being written. Call `begin`, then the `add` methods, then `finish`."""
 
     def __init__(self, spec: ClusterSpec, file: IO[bytes], format: int) -> None:
-        self._spec = spec
         self._file = file
         self._format = format
         self._control_plane = control_plane.collect(spec)
+        self._settings = control_plane.encode(spec, self._control_plane)
+        self._manifest = Manifest(
+            format=format,
+            version=pybernetes.__version__,
+            time=timestamps.format(SystemClock().now()),
+            machine=spec.machine,
+            revision=0,  # `begin` sets it
+            backup_id=ownership.ensure_backup_id(spec),
+        )
+        self.origin = ownership.origin_of(self._manifest, self._settings)
+        self.replaced: Origin | None = None
         self._cleanup = ExitStack()
         self._key_count = 0
         self.lease_ids: set[int] = set()
@@ -211,15 +221,8 @@ class _ArchiveBuilder:
 
     def begin(self, revision: int) -> None:
         """Create `self.writer`, for an archive of the store at this revision."""
-        self._manifest = Manifest(
-            format=self._format,
-            version=pybernetes.__version__,
-            time=timestamps.format(SystemClock().now()),
-            machine=self._spec.machine,
-            revision=revision,
-        )
-        settings = control_plane.encode(self._spec, self._control_plane)
-        self.writer = archive.Writer(self._file, self._manifest, settings)
+        self._manifest = msgspec.structs.replace(self._manifest, revision=revision)
+        self.writer = archive.Writer(self._file, self._manifest, self._settings)
         self._cleanup.callback(self.writer.close)
 
     def add_page(self, records: Sequence[KeyValue]) -> None:
@@ -264,7 +267,13 @@ class _ArchiveBuilder:
         activity.doing("verifying the archive")
         archive.verify(self._file, url)
         size_bytes = self._file.seek(0, os.SEEK_END)
-        return Saved(self._manifest, keys=self._key_count, size_bytes=size_bytes)
+        return Saved(
+            self._manifest,
+            keys=self._key_count,
+            size_bytes=size_bytes,
+            origin=self.origin,
+            replaced=self.replaced,
+        )
 
     def close(self) -> None:
         self._cleanup.close()

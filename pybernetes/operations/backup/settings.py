@@ -50,7 +50,7 @@ def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
 
 
 def _probe_in_fork(spec: ClusterSpec) -> str:
-    """Try to write, list and delete at the destination; return why that fails, or "".
+    """Try to write, read, list and delete at the destination; return why that fails, or "".
 
     This runs in a fork, so that boto3 is not loaded into the process that becomes the supervisor.
     """
@@ -66,7 +66,13 @@ def _probe_in_fork(spec: ClusterSpec) -> str:
             with target.create(name):
                 pass
             target.names(name)  # only to test that listing works
+            is_readable = target.head(name, 1) is not None
             target.delete(name)
+            if not is_readable:
+                raise ClusterError(
+                    f"cannot read from {spec.backup_to}, where each old backup must be checked"
+                    " before it is deleted"
+                )
         except ClusterError as error:
             os.write(write_end, str(error).encode())
         except OSError as error:

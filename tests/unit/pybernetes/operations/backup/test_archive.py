@@ -8,9 +8,8 @@ import msgspec
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.operations.backup import archive, saving
+from pybernetes.operations.backup import archive
 from pybernetes.operations.backup.archive import Backup, Manifest
-from pybernetes.operations.backup.destinations import Directory
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 MANIFEST = Manifest(version="1.0", time="2026-01-02T03:04:05Z", machine="m1", revision=7)
@@ -84,21 +83,6 @@ def test_truncation_or_corruption_never_yields_wrong_content(data):
             continue
         # the flipped bit was in an ignored field, such as the gzip header's timestamp
         assert content == expected
-
-
-def test_only_an_archive_or_an_empty_file_may_be_replaced(tmp_path):
-    def note(content):
-        (tmp_path / "b.tar.gz").write_bytes(content)
-        return saving.check_replaceable(Directory(tmp_path), "b.tar.gz")
-
-    assert saving.check_replaceable(Directory(tmp_path), "missing.tar.gz") == note(b"") == ""
-    whole = valid_archive()
-    for content in (whole, whole[:-20], gzip.decompress(whole)):
-        assert f"replaces the backup of {read(whole).manifest.time}" in note(content)
-    others = (pack({"photo.jpg": b"x"}), pack({"manifest.json": b"[]"}), b"text", b"\x1f\x8bxx")
-    for content in others:
-        with pytest.raises(ClusterError, match="exists and is not a backup archive"):
-            note(content)
 
 
 def manifest(**changes):
