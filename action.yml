@@ -44,11 +44,12 @@ runs:
         source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
         install_pybernetes "$INPUT_PYTHON" "$GITHUB_ACTION_PATH"
         echo "$home/bin" >>"$GITHUB_PATH"
-    - name: Allow user namespaces
+    - name: Load AppArmor profiles
       shell: bash
       run: |
         source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
         allow_user_namespaces
+        load_containers_profile
     - name: Load br_netfilter
       shell: bash
       run: |

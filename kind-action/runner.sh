@@ -37,6 +37,20 @@ install_pybernetes() {
     ln -sf "$home/venv/bin/pybernetes" "$home/bin/kind"
 }
 
+# Without it, the runner's AppArmor profiles, such as MySQL's, confine the programs of images.
+load_containers_profile() {
+    grep -qsx Y /sys/module/apparmor/parameters/enabled || return 0
+    local profile
+    profile=$("$home/venv/bin/python" -P -c '
+from pybernetes.formats.apparmor_profiles import CONTAINERS_PROFILE
+print(CONTAINERS_PROFILE)')
+    if sudo -n apparmor_parser --replace --skip-cache <<<"$profile"; then
+        echo "Used sudo to load an AppArmor profile for containers."
+    else
+        echo "::warning::The runner's AppArmor profiles may confine the programs of images."
+    fi
+}
+
 # Ubuntu 24.04 allows user namespaces only to programs with an AppArmor profile that says so.
 allow_user_namespaces() {
     local bin is_restricted profile

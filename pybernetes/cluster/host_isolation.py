@@ -12,7 +12,7 @@ from typing import Final
 
 from pybernetes.engine.host import restrictions
 from pybernetes.engine.host.subordinate_ranges import subordinate_id_restriction
-from pybernetes.linux import apparmor, fib_rules, users
+from pybernetes.linux import apparmor_labels, fib_rules, users
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.rootless_network import failure as recorded_network_failure
 from pybernetes.machinery.host_restrictions import (
@@ -83,8 +83,8 @@ def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restrict
 def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     """Return a restriction if a running cluster lacks the namespaces that it would get now."""
     # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
-    supervisor = run_dir.supervisor_pid(spec.run) if apparmor.has_profile(os.getpid()) else None
-    lacks_profile = supervisor and not apparmor.has_profile(supervisor)
+    supervisor = run_dir.supervisor_pid(spec.run) if apparmor_labels.has_own_profile() else None
+    lacks_profile = supervisor and not apparmor_labels.has_own_profile(supervisor)
     lacks_namespaces = lacks_profile or recorded_network_failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)

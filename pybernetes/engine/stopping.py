@@ -9,6 +9,7 @@ import re
 import signal
 from contextlib import suppress
 
+from pybernetes.linux import apparmor_labels
 from pybernetes.linux.pids import read_proc_file, read_status, wait_until_gone
 
 from .container import Container
@@ -99,6 +100,6 @@ def _signal_container(started: Started, signal_number: int, *, whole_group: bool
 def _send_signal(pid: int, signal_number: int, *, whole_group: bool) -> None:
     with suppress(ProcessLookupError):  # the process has already exited
         if whole_group and os.getpgid(pid) == pid:
-            os.killpg(pid, signal_number)
+            apparmor_labels.send_signal(os.killpg, pid, signal_number)
         else:
-            os.kill(pid, signal_number)
+            apparmor_labels.send_signal(os.kill, pid, signal_number)

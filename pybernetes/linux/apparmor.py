@@ -7,30 +7,21 @@ will not do: AppArmor resolves symlinks, so the profile would apply to every Pyt
 import os
 import re
 import zlib
-from contextlib import suppress
 from typing import Final
 
-PROFILES: Final = "/etc/apparmor.d"
-"""apparmor.service loads these at boot."""
+from pybernetes.formats.apparmor_profiles import CONTAINERS_COMMAND, DIRECTORY, install_command
+
 ABI: Final = "abi/4.0"
 """The first policy version that has the rule `userns`."""
 
 
 def file_for(script: str) -> str:
     """Return the file for the profile of a script's real path."""
-    return f"{PROFILES}/pybernetes-{zlib.crc32(os.fsencode(script)):08x}"
-
-
-def has_profile(pid: int) -> bool:
-    """Return whether a process runs under the profile of any installation."""
-    # EINVAL if AppArmor is disabled
-    with suppress(OSError), open(f"/proc/{pid}/attr/apparmor/current", "rb") as file:
-        return b"pybernetes" in file.read()
-    return False
+    return f"{DIRECTORY}/pybernetes-{zlib.crc32(os.fsencode(script)):08x}"
 
 
 def command_for(script: str) -> str:
-    """Return the shell command that writes and loads the profile of a script's real path."""
+    """Return the shell command that installs the profiles of a script's real path and of pods."""
     file = file_for(script)
     # Write special characters as octal escapes, so that neither AppArmor (globs, variables) nor the
     # shell (quotes) interprets them.
@@ -40,7 +31,7 @@ def command_for(script: str) -> str:
     # escapes, so a path with escapes uses the form `profile NAME PATH` instead.
     head = path if path == script else f"{os.path.basename(file)} {path}"
     profile = f"abi <{ABI}>, profile {head} flags=(unconfined) {{ userns, }}"
-    return f"printf '%s\\n' '{profile}' | sudo tee {file} && sudo apparmor_parser -r {file}"
+    return f"{install_command(profile, file)} && {CONTAINERS_COMMAND}"
 
 
 def _octal_escape(match: re.Match[bytes]) -> bytes:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from . import IS_LINUX, pids
+from . import IS_LINUX, apparmor_labels, pids
 
 CUT_OFF: Final = "..."
 """The end of a `process_title` that did not fit."""
@@ -108,11 +108,11 @@ def send_signal(pid: int, entry: Entry, signal_number: int) -> None:
         if error.errno not in (errno.ENOSYS, errno.EPERM):  # gVisor, macOS, or a seccomp filter
             raise
         _require_same(pid, entry)
-        os.kill(pid, signal_number)
+        apparmor_labels.send_signal(os.kill, pid, signal_number)
         return
     try:
         _require_same(pid, entry)  # after the open, so that the pidfd is of that process
-        _pidfd_send_signal(pidfd, signal_number)
+        apparmor_labels.send_signal(_pidfd_send_signal, pidfd, signal_number)
     finally:
         os.close(pidfd)
 

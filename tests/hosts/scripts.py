@@ -5,11 +5,12 @@ import shlex
 
 UP = "pybernetes up --timeout 600"
 LOAD = "pybernetes load /opt/images/busybox.tar"
+ALLOW_SUDO = "echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/dev"
 
 
-def start(name, script, until="condition=Ready", security=None, **limits):
+def start(name, script, until="condition=Ready", security=None, image="busybox", **limits):
     """Return a script that creates a pod and waits for it."""
-    container = {"name": "main", "image": "busybox", "command": ["sh", "-c", script]}
+    container = {"name": "main", "image": image, "command": ["sh", "-c", script]}
     container |= {"imagePullPolicy": "IfNotPresent", "resources": {"limits": limits}}
     container["securityContext"] = security
     spec = {"containers": [container], "restartPolicy": "Never", "terminationGracePeriodSeconds": 0}

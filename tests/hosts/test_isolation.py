@@ -7,9 +7,8 @@ import yaml
 from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
 from tests.support.paths import ROOT
 
-from .scripts import LOAD, UP, start
+from .scripts import ALLOW_SUDO, LOAD, UP, start
 
-ALLOW_SUDO = "echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/dev"
 SCOPES = "find /sys/fs/cgroup/user.slice -name 'pybernetes-*.scope'"
 SUPERVISOR = "$(xargs <~dev/.pybernetes/run/lock)"
 LIMITS = "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/cpu.max"
@@ -121,7 +120,7 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
 
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
     steps = yaml.safe_load((ROOT / "action.yml").read_text())["runs"]["steps"]
-    (step,) = (each["run"] for each in steps if each["name"] == "Allow user namespaces")
+    (step,) = (each["run"] for each in steps if each["name"] == "Load AppArmor profiles")
     allow = (
         f"RUNNER_TEMP=~ GITHUB_ACTION_PATH=/opt/checkout bash -eo pipefail -c {shlex.quote(step)}"
     )

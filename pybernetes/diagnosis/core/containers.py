@@ -16,7 +16,7 @@ from pybernetes.contracts import gaps
 from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import host_restrictions
 
-from . import changes, probes, run_events, shared_ports, start_errors, steps, tracer
+from . import changes, host_profiles, probes, run_events, shared_ports, start_errors, steps, tracer
 from .findings import LogRequest, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, pluralize, shares_machine_ports
 from .probes import ContainerRun
@@ -90,14 +90,15 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
             or probes.check_killed(inquiry, run, termination)
         ):
             return explain_exit(inquiry, run, termination)
-    return probes.check(inquiry, run)
+    probe_failure = probes.check(inquiry, run)
+    return host_profiles.with_hint(inquiry, run, probe_failure) if probe_failure else None
 
 
 def explain_exit(
     inquiry: Inquiry, run: ContainerRun, termination: ContainerStateTerminated
 ) -> Cause:
     """Return why a container terminated, and say so if its image is for another architecture."""
-    cause = _cause_of_exit(inquiry, run, termination)
+    cause = host_profiles.with_hint(inquiry, run, _cause_of_exit(inquiry, run, termination))
     mismatch = run_events.find_message(
         inquiry, run.pod, run.container.name, termination.started_at, "ImageArchitectureMismatch"
     )

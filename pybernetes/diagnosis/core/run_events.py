@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Pod
 
 from .inquiry import Inquiry, clamp_time, first_seen, last_seen, message_of
 
-AT_CREATION: Final = ("NotIsolated", "ImageArchitectureMismatch")
+AT_CREATION: Final = ("NotIsolated", "ImageArchitectureMismatch", "HostAppArmorProfile")
 """The events that are recorded before the container starts."""
 CREATION_MAX: Final = timedelta(seconds=30)
 """How long such an event may precede the start."""

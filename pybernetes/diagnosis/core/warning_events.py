@@ -51,6 +51,7 @@ _REASONS_WITH_RULES: Final = frozenset(
         "ScaleDownFailed",
         "TracerLimit",
         "ImageArchitectureMismatch",
+        "HostAppArmorProfile",
         diagnosed_messages.LOCAL_IMAGE_IGNORED,
         diagnosed_messages.HOST_PATH_NOT_MOUNTED,
         *forgiven.REASONS,

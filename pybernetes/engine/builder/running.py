@@ -17,6 +17,7 @@ from pybernetes.uninterrupted import finish, in_thread
 
 from .. import spec
 from ..container import Container
+from ..host.container_profiles import default_profile
 from ..images.file_trees import image_tree
 from ..logs import CHUNK_BYTES, POLL_S, LogReader
 from ..shim.namespaced.overlays import overlay_options
@@ -119,6 +120,7 @@ async def run_step(
             real_ids=mode.is_rootless,
             inside_userns=mode.is_rootless,
             capabilities=DOCKER_CAPABILITIES,
+            apparmor=await in_thread(default_profile) if mode.has_namespaces else "",
         )
         container = await finish(workspace.engine.create(directory / "container", container_spec))
         try:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from pybernetes.linux import prctl
+from pybernetes.linux import apparmor_labels, prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import Spec, Started, describe
@@ -67,6 +67,7 @@ def run_command(
     pid = os.fork()
     if pid == 0:
         _be_command(spec, streams, container_pid)
+    apparmor_labels.leave_own_profile()  # so that a confined command accepts our SIGKILL
     if watches_background:
         leftovers.tie_to_descriptors(pid)  # they stay open until this process exits
     for descriptor in streams:

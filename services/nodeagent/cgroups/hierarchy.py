@@ -15,6 +15,7 @@ from typing import Final, Protocol
 
 from pybernetes.formats.mountinfo import Mounted
 from pybernetes.formats.proc_files import CGROUP_V2
+from pybernetes.linux import apparmor_labels
 from pybernetes.linux.files import read_kernel_file
 from pybernetes.linux.mounting import is_below
 from pybernetes.linux.pids import read_cgroups
@@ -397,6 +398,6 @@ def _kill_processes(path: Path) -> None:
         if pid == "0":  # a process of another PID namespace; `kill` would hit our own group
             continue
         try:
-            os.kill(int(pid), signal.SIGKILL)
+            apparmor_labels.send_signal(os.kill, int(pid), signal.SIGKILL)
         except ProcessLookupError:
             continue

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from pybernetes.formats.proc_files import printable
+from pybernetes.linux import apparmor_labels
 from pybernetes.linux.files import names_in, replace_file
 from pybernetes.linux.libc import checked, libc
 from pybernetes.linux.pids import read_status, start_time
@@ -136,7 +137,7 @@ def kill(
         threads = error.threads
     for pid in {thread.pid for thread in threads.values()}:
         with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+            apparmor_labels.send_signal(os.kill, pid, signal.SIGKILL)
 
 
 def _stop_oldest_generation(
@@ -186,7 +187,7 @@ def resume(stopped: Mapping[int, str]) -> None:
     for pid in reversed([*stopped]):
         if (start_time(pid) or "") == stopped[pid]:
             with suppress(ProcessLookupError, PermissionError):  # then it was not stopped either
-                os.kill(pid, signal.SIGCONT)
+                apparmor_labels.send_signal(os.kill, pid, signal.SIGCONT)
 
 
 def _running_threads(threads: Threads) -> Threads:
@@ -264,10 +265,14 @@ def _numeric_entries(directory: str) -> Iterable[int]:
 
 def _stop_thread(pid: int, tid: int) -> None:
     with suppress(ProcessLookupError):
-        if number := TGKILL.get(os.uname().machine):
-            checked(libc.syscall(number, pid, tid, signal.SIGSTOP), f"process {pid}")
-        else:  # on other architectures, no container runs under our system call tracer
-            os.kill(pid, signal.SIGSTOP)
+        apparmor_labels.send_signal(_send_sigstop, pid, tid)
+
+
+def _send_sigstop(pid: int, tid: int) -> None:
+    if number := TGKILL.get(os.uname().machine):
+        checked(libc.syscall(number, pid, tid, signal.SIGSTOP), f"process {pid}")
+    else:  # on other architectures, no container runs under our system call tracer
+        os.kill(pid, signal.SIGSTOP)
 
 
 def _describe(threads: Threads) -> str:

@@ -3,13 +3,11 @@
 import json
 from collections.abc import Mapping
 from dataclasses import fields
-from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from pybernetes.engine.seccomp import NO_FILTER, compiled
 from pybernetes.engine.seccomp_default import runtime_default
 from pybernetes.engine.spec import Spec
-from pybernetes.linux.files import read_host_text
 
 from ...config import Config
 from ...core.pods.capabilities import capabilities, numbers
@@ -18,15 +16,11 @@ from ..protocol import ContainerConfig, SandboxConfig, StartError
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from .files import SandboxRecord
 
-PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
-ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
-"""The default profiles that other engines load; this runtime ships none."""
-
 
 def with_security(
     spec: Spec, node: Config, sandbox: SandboxRecord, config: ContainerConfig
 ) -> Spec:
-    """Return `spec` with the container's security context.
+    """Return `spec` with the container's security context, except for AppArmor (`apparmor.py`).
 
     Raises StartError if it is not allowed.
     """
@@ -49,7 +43,6 @@ def with_security(
         masked_proc=security.masked_proc,
         seccomp=seccomp.program,
         seccomp_flags=seccomp.flags,
-        apparmor=_resolve_apparmor(security.apparmor),
     )
 
 
@@ -57,15 +50,3 @@ def _sandbox_config(sandbox: Mapping[str, Any]) -> SandboxConfig:
     """Return the SandboxConfig whose fields a sandbox's record contains."""
     names = {field.name for field in fields(SandboxConfig)} & sandbox.keys()
     return SandboxConfig(**{name: sandbox[name] for name in names})
-
-
-def _resolve_apparmor(profile: str) -> str:
-    """Resolve an AppArmor profile to a loaded name; empty if unconfined. Raises StartError."""
-    if profile != RUNTIME_DEFAULT:
-        return "" if profile == UNCONFINED else profile
-    loaded = read_host_text(PROFILES).split() if PROFILES.exists() else []
-    for name in ENGINES_PROFILES:
-        if name in loaded:
-            return name
-    text = f"no default AppArmor profile is loaded: neither {' nor '.join(ENGINES_PROFILES)}"
-    raise StartError("CreateContainerError", text)

@@ -59,6 +59,7 @@ from ..protocol import (
 from ..refusals import refuse_gaps
 from ..sandbox_files import ETC
 from . import rootless
+from .apparmor import with_apparmor
 from .exit_watcher import ExitWatcher
 from .files import PodFiles, SandboxRecord, with_limits
 from .gaps import reliances_of
@@ -267,6 +268,7 @@ class ProcessRuntime(ContainerRuntime):
             config=config,
             image=image,
         )
+        spec = await with_apparmor(spec, config, emit)
         if image:
             spec = await in_thread(with_image_user, spec, self.owners)
             refuse_gaps(reliances_of(spec), self.gaps, self._node_config)

@@ -10,6 +10,7 @@ from pybernetes import own_process
 from pybernetes.cluster.host_isolation import with_restart
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.engine.host.restrictions import with_profile
+from pybernetes.formats.apparmor_profiles import CONTAINERS_COMMAND
 from pybernetes.linux import apparmor
 from pybernetes.machinery.host_restrictions import (
     APPARMOR,
@@ -32,7 +33,8 @@ from pybernetes.machinery.host_restrictions import (
 )
 def test_a_path_means_nothing_to_the_shell_or_to_apparmor(script, head):
     file = apparmor.file_for(script)
-    printer, _, rest = apparmor.command_for(script).partition(" | ")
+    command = apparmor.command_for(script).removesuffix(f" && {CONTAINERS_COMMAND}")
+    printer, _, rest = command.partition(" | ")
     head = head.replace("NAME", file.removeprefix("/etc/apparmor.d/"))
     profile = f"abi <abi/4.0>, profile {head} flags=(unconfined) {{ userns, }}\n"
     assert subprocess.check_output(["sh", "-c", printer], text=True) == profile
@@ -47,7 +49,7 @@ def script(tmp_path, monkeypatch):
     for name in ("abi/4.0", "pybernetes"):
         (tmp_path / name).touch()
     (tmp_path / "kind").symlink_to("pybernetes")
-    monkeypatch.setattr(apparmor, "PROFILES", str(tmp_path))
+    monkeypatch.setattr(apparmor, "DIRECTORY", str(tmp_path))
     monkeypatch.setattr(own_process, "is_claimed", True)
     monkeypatch.setattr(sys, "argv", [str(tmp_path / "kind")])
     return str((tmp_path / "pybernetes").resolve())

@@ -1,0 +1,27 @@
+"""Our AppArmor profile for containers.
+
+When an unconfined process executes a program, AppArmor applies the host's profile for that path,
+also inside a container. A profile for /usr/sbin/mysqld would thus confine an image's MySQL.
+Our profile prevents that: it allows everything, and its rule `file` makes programs inherit it.
+"""
+
+from typing import Final
+
+DIRECTORY: Final = "/etc/apparmor.d"
+"""apparmor.service loads its files at boot."""
+CONTAINERS: Final = "pybernetes-containers"
+CONTAINERS_PROFILE: Final = (
+    f"profile {CONTAINERS} flags=(attach_disconnected,mediate_deleted)"
+    " { capability, dbus, file, mount, network, pivot_root, ptrace, signal, umount, unix, }"
+)
+"""It names no `abi`, like Docker's profile. Every parser then accepts it, and leaves newer kinds
+of access, such as `userns`, unrestricted.
+"""
+
+
+def install_command(profile: str, file: str) -> str:
+    """Return the shell command that writes and loads a profile, which has no single quote."""
+    return f"printf '%s\\n' '{profile}' | sudo tee {file} && sudo apparmor_parser -r {file}"
+
+
+CONTAINERS_COMMAND: Final = install_command(CONTAINERS_PROFILE, f"{DIRECTORY}/{CONTAINERS}")
