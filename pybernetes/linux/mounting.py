@@ -269,8 +269,21 @@ def unmount(target: AnyPath) -> None:
 
 def unmount_below(directory: AnyPath) -> None:
     """Unmount everything at or below a directory."""
-    for mounted in reversed(below(directory)):
-        unmount(mounted.path)
+    while mounts := below(directory):  # a pass removes one of the mounts that cover each other
+        ids = {mounted.id for mounted in mounts}
+        for mounted in reversed(mounts):
+            if mounted.parent_id not in ids:
+                unmount_tree(mounted.path)
+
+
+def unmount_tree(target: AnyPath) -> None:
+    """Unmount `target` with all that is mounted below it, but nothing elsewhere.
+
+    A recursive bind mount has copies of its source's mounts. Unmounting a shared copy would unmount
+    the original too.
+    """
+    change(target, MS.REC | MS.PRIVATE)
+    unmount(target)
 
 
 def below(directory: AnyPath) -> list[Mounted]:

@@ -154,7 +154,7 @@ class Clusters:
             "kubernetes_version": version,
             "feature_gates": gates,
             "strict": strict,
-            "mounts": _mounts_setting(mounts),
+            "mounts": mounts_setting(mounts),
             "accept_gaps": self._parse_gaps(accept_gaps),
         }
         return self._start(settings)
@@ -294,7 +294,7 @@ class Clusters:
             "simulated_config": simulated_config,
             "simulated_nodes": simulated_nodes,
             "strict": strict,
-            "mounts": _mounts_setting(mounts),
+            "mounts": mounts_setting(mounts),
             "accept_gaps": self._parse_gaps(accept_gaps),
         }
         return self._start_processes(settings, keep)
@@ -425,7 +425,7 @@ def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> No
             )
 
 
-def _mounts_setting(mounts: Mounts) -> str:
+def mounts_setting(mounts: Mounts) -> str:
     """Return the argument `mounts` as a spec has it. Raises ValueError."""
     items = [mounts] if isinstance(mounts, str | os.PathLike) else mounts
     text = ",".join(map(os.fspath, items))

@@ -14,7 +14,7 @@ import pytest
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.primitives.dataclass import dataclass
 
-from .clusters import Clusters, as_text, require_bool
+from .clusters import Clusters, as_text, mounts_setting, require_bool
 
 if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot
@@ -145,7 +145,8 @@ def require_settings(spec: ClusterSpec, settings: Mapping[str, Any], *, whose: s
     for name, value in settings.items():
         actual = getattr(spec, name)
         is_unused = name == "images" and spec.runtime != "process"
-        if str(actual) != as_text(value) and not is_unused:
+        wanted = mounts_setting(value) if name == "mounts" else as_text(value)
+        if str(actual) != wanted and not is_unused:
             raise _error(f"{name}: Invalid value: {value!r}: {whose} has {name}={actual!r}")
 
 

@@ -13,7 +13,6 @@ from typing import Final
 
 from pybernetes.formats.mountinfo import Mounted
 from pybernetes.linux import mounting
-from pybernetes.linux.mounting import MS
 
 from .remain import Remain
 
@@ -52,10 +51,7 @@ def _is_own(mounted: Mounted, data_dir: str) -> bool:
 def _unmount(path: str) -> None:
     """Detach a mount with all that is mounted on it."""
     try:
-        # A subPath of a hostPath volume has copies of the user's mounts. Unmounting a shared copy
-        # would unmount the original too.
-        mounting.change(path, MS.REC | MS.PRIVATE)
-        mounting.unmount(path)
+        mounting.unmount_tree(path)
     except OSError as error:
         if error.errno not in (errno.EINVAL, errno.ENOENT):  # it is gone, or still covered
             raise

@@ -37,6 +37,13 @@ def create_mount_point(path: Path, *, source: Path) -> None:
         create_file(path)
 
 
+def record_root_unless_owned(path: Path) -> None:
+    """Record root as the owner of a file without a record, which the agent must have created."""
+    mode = path.stat().st_mode
+    if ownership_records.read(path, mode) is None:
+        ownership_records.write(path, Ownership(0, 0, mode))
+
+
 def set_mode(path: Path, mode: int, owners: OwnerKeeping, *, user: int = 0) -> None:
     """Set the mode of a file that the agent has created.
 

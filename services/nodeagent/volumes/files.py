@@ -40,7 +40,7 @@ from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written
 from ..core.volumes.mounts import Mount, check_recursion_is_optional
 from ..core.volumes.pvc import volume_error
-from ..host import log_links
+from ..host import log_links, public_paths
 from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, ownership, paths, sub_paths
@@ -121,7 +121,10 @@ def _prepare_volume(
                 # An error is fatal only before the first write. Later, the old files stay.
                 raise ConfigError(content.error)
         case Host():
-            return paths.prepare_host_path(content, _data_dir(pod_dir))
+            path = paths.prepare_host_path(content, _data_dir(pod_dir))
+            if owners.are_recorded and not content.is_on_host:
+                public_paths.record_root_unless_owned(path)
+            return path
         case Local():
             return _prepare_local(content, fs_group, policy, owners)
     return directory

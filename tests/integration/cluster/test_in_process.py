@@ -40,7 +40,9 @@ def test_consecutive_clusters_leak_no_descriptors_threads_or_tasks(tmp_path: Pat
             assert (spec.logs / "apiserver.log").read_text().count("serving gRPC") == 1
             counts.append(resource_counts())
         # The first cluster starts long-lived threads. What earlier tests left may close meanwhile.
-        assert tuple(map(max, *counts[1:])) == counts[1]
+        baseline, *later = counts[1:]
+        for count in later:
+            assert all(now <= before for now, before in zip(count, baseline, strict=True)), counts
 
     uvloop.run(scenario())
 

@@ -359,8 +359,8 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         for each in Path("/proc").glob("[0-9]*")
         if user_namespace_of(each) == cluster_namespace
     ]
-    expected = ["holder", "node agent", *["shim", "server"] * len(rootless.pods())]
-    assert len(inside) >= len(expected)  # a shim may also have a short-lived fork
+    node_agent = run_dir.running_pids(rootless.spec.run)["node-1"]
+    assert {holder, node_agent} < set(inside)  # the others are shims and containers
     rootless.run("down")
     assert [pid for pid in inside if not wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []

@@ -2,7 +2,7 @@ import pytest
 
 from pybernetes.cluster.hints import with_flag
 from pybernetes.diagnosis.core.steps import on_host
-from pybernetes.machinery.host_restrictions import USE_FULL, USE_IMAGES, USE_POD_NETWORK
+from pybernetes.machinery.host_restrictions import RESTART, USE_FULL, USE_IMAGES, USE_POD_NETWORK
 from pybernetes.pytest.advice import for_test
 
 REMOVE = "remove full=False or images= from the test's pybernetes marker"
@@ -19,6 +19,10 @@ REMOVE = "remove full=False or images= from the test's pybernetes marker"
         (
             "pybernetes up --node-cpu 2 --node-memory 4Gi",
             'set node_cpu=2, node_memory="4Gi" in the test\'s pybernetes marker',
+        ),
+        (
+            str(on_host("Mount it", f"{RESTART} --mount '/my site'")[0]),
+            "Mount it. Set mounts=['/my site'] in the test's pybernetes marker",
         ),
         ("Load it: pybernetes load a/b:1", 'Load it: pyb.load("a/b:1")'),
         ("Build it: pybernetes build -t a:1 .", 'Build it: pyb.build(".", tag="a:1")'),
