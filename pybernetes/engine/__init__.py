@@ -16,6 +16,8 @@ How a container starts:
 The shim outlives its caller. A restarted caller finds the container again by its directory. For
 `Engine.exec`, a new process enters a running container by the same steps (`shim/enter.py`).
 
+Where no cgroup limits a container's memory, one process measures it (`shim/memory`).
+
 A spec has one of four modes (`spec.Mode`):
 
     mode    needs            namespaces  image and volumes         its user is

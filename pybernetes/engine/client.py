@@ -28,7 +28,19 @@ from .exec import Connection, ProcessExec, start_exec
 from .host import restrictions
 from .host.container_files import remove
 from .host.privileges import is_root
-from .shim.protocol import ASSEMBLE, ENTER, LENGTH, OK, PAUSE, PROBE, RUN, SERVE, TRACE, USERS
+from .shim.protocol import (
+    ASSEMBLE,
+    ENTER,
+    LENGTH,
+    MEASURE,
+    OK,
+    PAUSE,
+    PROBE,
+    RUN,
+    SERVE,
+    TRACE,
+    USERS,
+)
 from .spec import Spec, StartError
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
@@ -149,6 +161,20 @@ class Engine:
         """Create a PID namespace to share; return the PIDs of its first process and its shim."""
         response = json.loads(await self._call_server(PAUSE, directory))
         return {**response, "shim_started": start_time(response["shim"])}
+
+    async def start_memory_watcher(self, socket_path: Path) -> Connection:
+        """Replace the memory watcher; return streams that end when it exits. Raises OSError."""
+        await _kill(await _find_shims(self._root, MEASURE))
+        reader, writer = await self._send_request(MEASURE, self._root, socket=str(socket_path))
+        with ExitStack() as on_failure:
+            on_failure.callback(writer.close)
+            async with asyncio.timeout(START_TIMEOUT_S):
+                response = await reader.read(len(OK))
+                if response != OK.encode():
+                    error = (response + await reader.read()).decode(errors="replace")
+                    raise OSError(f"cannot start the memory watcher: {error or 'it was killed'}")
+            on_failure.pop_all()
+        return reader, writer
 
     async def restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces, if any; only success is cached."""

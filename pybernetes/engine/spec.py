@@ -183,7 +183,11 @@ class Spec(NamedTuple):
     cgroups: Sequence[str] = ()
     """The `cgroup.procs` files that each process joins before anything else."""
     oom: str = ""
-    """The file with the cgroup's count of OOM kills: memory.events or memory.oom_control."""
+    """The file that counts OOM kills: memory.events, memory.oom_control, or the watcher's."""
+    memory_limits: Sequence[str] = ()
+    """Where no cgroup limits memory, the files of the limits (`shim/memory`)."""
+    memory_watcher: str = ""
+    """The socket of the watcher that enforces `memory_limits`."""
     oom_score: int | None = None
 
     # --- its log ---

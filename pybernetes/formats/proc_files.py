@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 CGROUP_V2 = ""
 """The key of the cgroup v2 hierarchy in the result of `parse_cgroups`."""
+PF_FORKNOEXEC = 0x00000040
 PF_KTHREAD = 0x00200000
 _DIGITS_MAX = 20
 """The length of the largest 64-bit number."""
@@ -31,6 +32,10 @@ class Stat(NamedTuple):
     arguments_end: int
     environment_end: int
     is_kernel_thread: bool
+    minor_faults: int
+    children_minor_faults: int
+    has_executed: bool
+    """Whether it has executed a program since its fork."""
 
 
 class IdRange(NamedTuple):
@@ -71,6 +76,9 @@ def parse_stat(text: str) -> Stat | None:
         arguments_end=number(49),
         environment_end=number(51),
         is_kernel_thread=bool(number(9) & PF_KTHREAD),
+        minor_faults=number(10),
+        children_minor_faults=number(11),
+        has_executed=not number(9) & PF_FORKNOEXEC,
     )
 
 

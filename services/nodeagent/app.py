@@ -200,7 +200,9 @@ async def _open_shared(
     groups = open_groups(config, settings)
     resources.callback(groups.release)
     if groups.disabled_reason:
-        log.warning("pod resource limits are not enforced on this node", why=groups.disabled_reason)
+        log.warning(
+            "this node has no cgroups, so CPU limits are not enforced", why=groups.disabled_reason
+        )
     runtime = await create_runtime(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     return _Shared(

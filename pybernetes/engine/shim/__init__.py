@@ -5,5 +5,6 @@
 - `command_server.py`: what starts a command in a traced container, in place of that shim
 - `launch.py`, `log_forks.py`, `console.py`: the stages of a container's shim
 - `setup/`: the steps that both take between their fork and the program
+- `memory/`: the watcher, which enforces memory limits without cgroups
 - `namespaced/`, `traced/`: the two ways of giving a container its own files
 """

@@ -5,6 +5,7 @@ its exit code and to clean up after it.
 """
 
 import os
+import resource
 import select
 import signal
 import socket
@@ -18,6 +19,7 @@ from pybernetes.linux.pids import exit_descriptor
 from ..spec import Spec, Started, describe
 from . import command_server, exit_codes, leftovers
 from .descriptors import Streams
+from .memory import requests as memory
 from .setup import isolation
 from .setup.steps import become_program
 
@@ -32,7 +34,9 @@ def enter(
     """
     if not command_server.exists(directory):
         container_pid = Started.read(directory).pid
-        run_command(Spec.read(directory), container_pid, argv, streams, client, tty=tty)
+        spec = Spec.read(directory)
+        memory.watch_descendants(spec, os.getpid())
+        run_command(spec, container_pid, argv, streams, client, tty=tty)
         return
     try:
         command_server.hand_over(directory, argv, streams, client, tty=tty)
@@ -72,7 +76,9 @@ def run_command(
         leftovers.tie_to_descriptors(pid)  # they stay open until this process exits
     for descriptor in streams:
         os.close(descriptor)
-    code = _wait_or_kill(pid, interrupting_fds=[client.fileno(), container_exit_fd])
+    code, usage = _wait_or_kill(pid, interrupting_fds=[client.fileno(), container_exit_fd])
+    if not spec.mode.is_traced:  # otherwise its tracer has done this
+        code = memory.final_exit_code(spec, code, usage, is_first=False)
     _send_exit_code(client, code)
     if watches_background:
         _watch_background(container_exit_fd)
@@ -92,16 +98,18 @@ def _be_command(spec: Spec, streams: Streams, container_pid: int) -> NoReturn:
         os._exit(code)
 
 
-def _wait_or_kill(pid: int, *, interrupting_fds: Sequence[int]) -> int:
-    """Return a child's exit code; kill the child if one of `interrupting_fds` becomes readable."""
+def _wait_or_kill(
+    pid: int, *, interrupting_fds: Sequence[int]
+) -> tuple[int, resource.struct_rusage]:
+    """Return a child's exit code and usage; kill it if one of `interrupting_fds` gets readable."""
     child_exit_fd = exit_descriptor(pid)
     readable, _, _ = select.select([child_exit_fd, *interrupting_fds], [], [])
     if readable != [child_exit_fd]:
         os.kill(pid, signal.SIGKILL)  # the child may not lead a process group yet
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
-    _, status = os.waitpid(pid, 0)
-    return exit_codes.of_status(status)
+    _, status, usage = os.wait4(pid, 0)
+    return exit_codes.of_status(status), usage
 
 
 def _watch_background(container_exit_fd: int) -> None:

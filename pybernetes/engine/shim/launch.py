@@ -28,6 +28,7 @@ from .console import READ_BYTES, create_pipes, listen
 from .descriptors import Streams, is_readable, receive, send
 from .enter import run_command
 from .log import now
+from .memory import requests as memory
 from .namespaced.devices import mount_console
 from .setup import cgroups, isolation
 from .setup.steps import become_program
@@ -58,6 +59,8 @@ class Launched(NamedTuple):
     builder: int
     cgroups: list[str]
     oom: str
+    memory_watcher: str
+    """Empty under the tracer, which reports the exit itself."""
     log_bytes_max: int
     log_files_max: int
     log_link: str
@@ -69,6 +72,7 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
     `boot` identifies the host's current boot.
     """
     spec = Spec.read(directory)
+    memory.watch_descendants(spec, shim_pid)
     descriptors = _lock_layers(spec)
     descriptors["listener"] = listen(directory).detach()
     pipes = create_pipes(spec)
@@ -100,6 +104,7 @@ def launch(directory: str, boot: str, shim_pid: int) -> Launched:
         builder=spec.builder,
         cgroups=list(spec.cgroups),
         oom=spec.oom,
+        memory_watcher="" if spec.mode.is_traced else spec.memory_watcher,
         log_bytes_max=spec.log_bytes_max,
         log_files_max=spec.log_files_max,
         log_link=spec.log_link,

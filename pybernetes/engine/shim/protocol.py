@@ -27,7 +27,11 @@ TRACE = "trace"
 """Test whether ptrace works here. The response is OK if it does, and otherwise empty."""
 ASSEMBLE = "assemble"
 """Create the root of a container that runs under ptrace. The response is OK or an error."""
+MEASURE = "measure"
+"""Become the memory watcher. The response is OK, and later the error that has ended it, if any."""
 
+PROCESS_NAME = "pybernetes-shim"
+"""The short name of the server and its descendants, until they execute a program."""
 OK = "ok"
 LENGTH = struct.Struct(">I")
 """The length that precedes a request's dictionary."""

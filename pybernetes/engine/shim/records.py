@@ -28,7 +28,7 @@ def forget_start(directory: str) -> None:
 
 
 def record_exit(directory: str, wait_status: int, *, oom_file: str) -> None:
-    """Write `exit.json`. `oom_file` has the cgroup's count of OOM kills; "" without a cgroup."""
+    """Write `exit.json`. `oom_file` is `Spec.oom`."""
     exited = Exited(
         code=exit_codes.of_status(wait_status),
         finished_at=now(),
@@ -39,8 +39,8 @@ def record_exit(directory: str, wait_status: int, *, oom_file: str) -> None:
 
 
 def _count_oom_kills(path: str) -> int:
-    """Return the `oom_kill` counter from a cgroup's file at `path`; 0 if it cannot be read."""
-    with suppress(OSError), open(path) as file:  # the cgroup may be gone
+    """Return the `oom_kill` counter from the file at `path`; 0 if it cannot be read."""
+    with suppress(OSError), open(path) as file:  # the cgroup may be gone, or nothing was killed
         for line in file:
             name, _, count = line.partition(" ")
             if name == "oom_kill":

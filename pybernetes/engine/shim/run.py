@@ -13,6 +13,7 @@ calls. Steps 1 and 2 therefore do their work in short-lived forks, whose copies 
 
 import gc
 import os
+import resource
 import select
 import signal
 import socket
@@ -27,6 +28,7 @@ from .console import Console
 from .launch import Launched, launch, launch_in_fork, send_go_and_wait_for_exec
 from .log import NEW_LOG, Log, LogState, open_for_appending
 from .log_forks import log_while_quiet
+from .memory import requests as memory
 from .protocol import OK
 
 PRIVATE_UMASK = 0o077
@@ -91,7 +93,9 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         terminal=terminal,
         is_stdin_once=launched.stdin_once,
     )
-    wait_status = _copy_until_all_exit(launched, console, end_descriptor)
+    wait_status, usage = _copy_until_all_exit(launched, console, end_descriptor)
+    if memory.report_exit(launched.memory_watcher, directory, usage, is_first=True):
+        wait_status = signal.SIGKILL  # the kernel would have killed it at its peak
     records.record_exit(directory, wait_status, oom_file=launched.oom)
 
 
@@ -109,8 +113,10 @@ def _open_end_descriptor(launched: Launched) -> int:
         return os.dup(either_exit.fileno())
 
 
-def _copy_until_all_exit(launched: Launched, console: Console, end_descriptor: int) -> int:
-    """Copy the streams until the container has no process; return the first one's wait status."""
+def _copy_until_all_exit(
+    launched: Launched, console: Console, end_descriptor: int
+) -> tuple[int, resource.struct_rusage]:
+    """Copy the streams until no process is left; return the first one's wait status and usage."""
 
     def kill_all() -> None:
         leftovers.kill(process_group=launched.pid, cgroups=launched.cgroups)
@@ -120,6 +126,6 @@ def _copy_until_all_exit(launched: Launched, console: Console, end_descriptor: i
     console.run(end_descriptor, kill_all)
     select.select([end_descriptor], [], [])  # the container may have closed its output early
     kill_all()
-    _, status = os.waitpid(launched.pid, 0)
+    _, status, usage = os.wait4(launched.pid, 0)
     leftovers.end_descendants()
-    return status
+    return status, usage

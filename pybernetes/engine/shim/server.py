@@ -32,7 +32,7 @@ def serve() -> None:
     control = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     os.chdir("/")
     inherited.forget_shell()
-    prctl.set_name("pybernetes-shim")
+    prctl.set_name(protocol.PROCESS_NAME)
     # What all forks need is computed here, because a fork copies each page that it touches.
     argv_memory = _find_argv_memory()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the children
@@ -87,6 +87,10 @@ def _perform(request: dict[str, Any], descriptors: list[int], client: socket.soc
 
             if tracer.is_allowed():
                 client.sendall(OK.encode())
+        case protocol.MEASURE:
+            from .memory import watcher  # few hosts need it
+
+            watcher.serve(request["socket"], client)
         case protocol.ASSEMBLE:
             from .traced import layers
 

@@ -38,7 +38,7 @@ OPEN_FILES_MIN: Final = 4096
 INOTIFY_FREE_MIN: Final = 16
 """Free inotify instances. A node needs up to three, as do many pods; the limit is per user."""
 IN_DELETE_SELF: Final = 0x400
-AFFECTS_ONLY_LIMITS: Final = "this affects only resource limits, and pods run without them"
+AFFECTS_ONLY_LIMITS: Final = "this affects only CPU limits, and pods run without them"
 
 
 def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:

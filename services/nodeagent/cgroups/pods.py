@@ -24,6 +24,7 @@ from pybernetes.linux import mounting
 from pybernetes.linux.machine import meminfo
 from pybernetes.logs import get_logger
 from pybernetes.machinery import host_restrictions
+from pybernetes.rules.pod_resources import CPU, MEMORY
 from pybernetes.tasks import until_tick_s
 from pybernetes.uninterrupted import in_thread
 
@@ -45,7 +46,6 @@ from ..core.resources.groups import (
     pod_path,
     pod_values,
     quota_of,
-    resources_of,
     shares_of,
 )
 from ..core.resources.psi import Stalls
@@ -57,6 +57,9 @@ KIB: Final = 1024
 SYNC_INTERVAL_S: Final = 2.0
 QOS_PARENTS: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
 """The parent cgroup of each QoS class. Guaranteed pods are directly in PODS (`kubepods`)."""
+POD_BELOW_USAGE: Final = (
+    "cannot decrease memory limits: the pod's limit would be below current usage"
+)
 _POD_PREFIX: Final = "pod"
 _MICROS_PER_S: Final = 1_000_000
 _DEFAULT_SETTINGS: Final = Settings()
@@ -66,7 +69,7 @@ log = get_logger("cgroups")
 
 
 class PodGroups:
-    """Manages pod cgroups. If cgroups are unavailable, pods run without limits.
+    """Manages pod cgroups, or says why there are none.
 
     `hierarchy` reads and writes the cgroup file system, v1 or v2. It is None if none was found, or
     with the fake runtime. If it exists but the node's root cgroup could not be set up,
@@ -109,16 +112,18 @@ class PodGroups:
         self.disabled_reason = disabled_reason
         """Why limits are not enforced; empty if they are."""
 
-    def not_enforced(self, pod_group: str, limits: Limits) -> str:
-        """Return a message that names a container's unenforced limits, or "" if there are none.
+    def limits_memory(self, pod_group: str) -> bool:
+        """Return whether cgroups limit the memory of a pod's containers.
 
         `pod_group` is the path of the pod's cgroup as `make` returned it, or "" if it has none.
         """
-        ignored = resources_of(limits)  # such as ["cpu", "memory"]
-        reason = self.disabled_reason or "the pod has no cgroup"
-        if pod_group and self._hierarchy is not None:
-            ignored, reason = self.unenforced(ignored)
-        return f"{' and '.join(ignored)} limits are not enforced: {reason}" if ignored else ""
+        missing, _ = self.unenforced([MEMORY])
+        return bool(pod_group) and not missing
+
+    def not_enforced(self, limits: Limits) -> str:
+        """Return a message if a container has a CPU limit that this node cannot enforce, or ""."""
+        missing, reason = self.unenforced([CPU] if limits.cpu_milli else [])
+        return f"cpu limits are not enforced: {reason}" if missing and reason else ""
 
     def unenforced(self, resources: list[str]) -> tuple[list[str], str]:
         """Return which of `resources` this node's cgroups cannot limit, and why."""
@@ -223,8 +228,7 @@ class PodGroups:
         `follow` records such a refusal by storing None as the pod's `memory_bytes`.
         """
         values = self._written_by_pod.get(uid)
-        text = "cannot decrease memory limits: the pod's limit would be below current usage"
-        return text if values and values.memory_bytes is None else ""
+        return POD_BELOW_USAGE if values and values.memory_bytes is None else ""
 
     def follow(self, pod: Pod) -> None:
         """Update a pod's cgroup, if it has one, as far as its containers' limits allow.

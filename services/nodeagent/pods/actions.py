@@ -18,6 +18,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.contracts.dns_names import outside_dns_address
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import gap_fields
+from pybernetes.rules.pod_resources import MEMORY, limited
 from pybernetes.uninterrupted import in_thread
 
 from ..cgroups.pods import PodGroups
@@ -38,6 +39,7 @@ from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff
 from ..core.pods.security import is_privileged
 from ..core.pods.stop_order import spec_grace_s
+from ..core.volumes.contents import MEMORY as MEMORY_MEDIUM
 from ..devices.pods import PodDevices
 from ..host import log_links
 from ..runtime.protocol import (
@@ -161,6 +163,10 @@ class PodActions:
                 handler=handler,
             )
         )
+        try:
+            await self._limit_memory(with_effective_resources(pod))
+        except OSError as error:
+            raise StartError("FailedCreatePodContainer", f"memory limit: {error}") from error
 
     async def _resolve_handler(self, runtime_class: str | None) -> str:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
@@ -288,12 +294,25 @@ class PodActions:
         if text := memory_decrease_error(step.name, current_limits, step.limits, used_bytes):
             raise StartError("ResizeError", text)
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
+        if self.runtime.uses_pod_cgroups and (text := self.groups.not_enforced(step.limits)):
+            self.event(pod, step.name, "Warning", "LimitsNotEnforced", text)
 
     async def resize_pod(self, pod: Pod, *, is_deferred: bool) -> None:
         """Update the pod's cgroup. A resize that `is_deferred` keeps the allocated resources."""
         pod = with_allocated_resources(pod) if is_deferred else pod
         if self.groups.is_outdated(pod):
             await in_thread(self.groups.follow, pod)
+        await self._limit_memory(pod)
+
+    async def _limit_memory(self, pod: Pod) -> None:
+        """Give the runtime the pod's memory limit, for a node without cgroups. Raises OSError."""
+        memory_volumes = [
+            self.pod_dir(pod) / volume.name
+            for volume in pod.spec.volumes
+            if volume.empty_dir is not None and volume.empty_dir.medium == MEMORY_MEDIUM
+        ]
+        limit_bytes = limited(pod.spec).get(MEMORY, 0)
+        await self.runtime.limit_pod(pod.metadata.uid, limit_bytes, memory_volumes)
 
     async def refresh_volumes(self, pod: Pod, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date."""

@@ -58,7 +58,9 @@ class Reporter:
         # Compute the state of an in-place resize; this changes no container.
         resizing = resize(pod, inputs.observed, inputs.shortage, inputs.started_with)
         if inputs.observed.running():
-            resizing = replace(resizing, error=self._actions.groups.resize_error(pod.metadata.uid))
+            uid = pod.metadata.uid
+            error = self._actions.groups.resize_error(uid) or runtime.pod_limit_error(uid)
+            resizing = replace(resizing, error=error)
         desired = status(
             Report(
                 inputs,

@@ -274,6 +274,17 @@ class ContainerRuntime(Protocol):
         """Update a running container's limits. Raises StartError on failure."""
         ...
 
+    async def limit_pod(self, uid: str, memory_bytes: int, memory_volumes: Sequence[Path]) -> None:
+        """Enforce a pod's memory limit (0: none), if its cgroup does not. Raises OSError.
+
+        This is called in each sync. The files in `memory_volumes` count towards the limit.
+        """
+        return
+
+    def pod_limit_error(self, uid: str) -> str:
+        """Return why `limit_pod` has not lowered a pod's limit; "" if it has."""
+        return ""
+
     async def release_network(self, uid: str) -> None:
         """Remove the sandbox of a terminated pod, keeping its containers and logs."""
         ...

@@ -97,7 +97,7 @@ def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, t
     app_image = image(layer(Entry("etc/motd", owner=7), Entry("var/.wh..wh..opq")), Cmd=["run"])
     other_user = {
         "securityContext": {"runAsUser": 1000, "runAsGroup": 7},
-        "resources": {"limits": {"memory": "1Gi"}},
+        "resources": {"limits": {"memory": "1Gi", "cpu": "1"}},
     }
     mounts = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
     on_host = ("--runtime=process", "--images=auto", "--rootless-network=host")
@@ -131,7 +131,7 @@ def test_without_namespaces_and_ptrace_pods_run_or_report_the_fix(pyb_factory, t
                 pyb.delete("pod", name)
             pyb.settle()
             messages = {each["message"] for each in pyb.list("events")}
-            assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in messages
+            assert f"cpu limits are not enforced: {CGROUPS_READ_ONLY}" in messages
             for name in ("user", "root"):  # with --full, these would not settle either
                 pyb.delete("pod", name)
         assert "a pod can reach a Service" in pybernetes("doctor")

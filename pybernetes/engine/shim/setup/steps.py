@@ -22,6 +22,7 @@ from pybernetes.linux import prctl
 from ...container_user import with_home, with_resolved_user
 from ...spec import Spec
 from ..descriptors import Streams
+from ..memory import requests as memory
 from ..terminal import set_controlling_terminal
 from . import cgroups, confinement, host_access, inherited, isolation, program, switch_user
 
@@ -43,6 +44,7 @@ def become_program(
     cgroups.join(spec, container_pid)
     os.setsid()
     inherited.reset_umask()
+    memory_record = memory.prepare_process(spec, is_first=container_pid is None)
 
     # 2. Get the container's namespaces and files (`layout.py`), and then its streams.
     user_namespace = isolation.open_user_namespace(spec)
@@ -62,6 +64,7 @@ def become_program(
     inherited.reset_signals()
     if spec.tty:
         set_controlling_terminal()
+    memory.record_inherited(memory_record)
 
     # 3. Become the container's user, in its working directory.
     spec = with_home(with_resolved_user(spec))

@@ -3,8 +3,8 @@
 A container has three sets of resources. The desired ones are in the pod's spec. The allocated ones
 are what the node has granted, and are kept in the status. The actual ones are in force for its
 current run. A resize is deferred, and the pod keeps its allocation, while the node lacks capacity.
-If the runtime enforces no limits, requests may still change, since only the scheduler uses them; a
-changed limit is infeasible.
+If the runtime reports no limits for a run, requests may still change, since only the scheduler uses
+them; a changed limit is infeasible.
 
 Source: KEP-1287, and kubelet, pkg/kubelet/allocation.
 """

@@ -61,10 +61,11 @@ from ..sandbox_files import ETC
 from . import rootless
 from .apparmor import with_apparmor
 from .exit_watcher import ExitWatcher
-from .files import PodFiles, SandboxRecord, with_limits
+from .files import PodFiles, SandboxRecord
 from .gaps import reliances_of
 from .image_user import with_image_user
 from .images import LocalImages
+from .limits import ContainerLimits
 from .modes import mode_of, require_namespaces
 from .owners import adapt_owners
 from .pod_namespaces import PodNamespaces, disconnect_node
@@ -111,6 +112,7 @@ class ProcessRuntime(ContainerRuntime):
         self._volume_locks: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
         self._engine = Engine(self._pods_dir)
+        self._limits = ContainerLimits(self._cgroups, self._engine, self._pods_dir)
         self._namespaces = PodNamespaces(config, self._engine, self._holder)
         self._node_network = self._namespaces.node_network
         self.has_node_network = self._node_network is not None
@@ -131,6 +133,7 @@ class ProcessRuntime(ContainerRuntime):
         if not is_first_start:
             # Kill the processes of any start that the previous agent left half done.
             await kill_unfinished(self._pods_dir, _pause_pids)
+            await self._limits.start()
         for uid in await self.pods():
             files = PodFiles(self._pods_dir / uid)
             if self._namespaces.is_detached(files):
@@ -153,11 +156,12 @@ class ProcessRuntime(ContainerRuntime):
                 volumes[""].callback(os.close, lock)
 
     async def run_events(self) -> None:
-        """Block forever; exits are detected through descriptors."""
-        await asyncio.get_running_loop().create_future()
+        """Keep the memory watcher running. Exits need nothing: descriptors report them."""
+        await self._limits.keep_measuring()
 
     async def close(self) -> None:
         self._exits.close()
+        self._limits.close()
         for uid in [*self._volume_locks]:
             for locks in self._volume_locks.pop(uid).values():
                 locks.close()
@@ -203,17 +207,9 @@ class ProcessRuntime(ContainerRuntime):
         sandbox = files.sandbox()
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
-        cgroup = str(sandbox.get("cgroup", ""))
         with ExitStack() as locks:
             spec = await self._prepare_spec(files, sandbox, config, locks, emit)
-            try:
-                procs_files, oom_file = await in_thread(
-                    self._cgroups.add_container, cgroup, config.name, config.limits
-                )
-            except OSError as error:
-                raise StartError("CreateContainerError", f"cgroup: {error}") from error
-            if procs_files:
-                spec = with_limits(spec._replace(cgroups=procs_files, oom=oom_file), config.limits)
+            spec = await self._limits.add_to_spec(spec, files, config)
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 await in_thread(log_links.add, config.log_link, digest)
@@ -224,7 +220,7 @@ class ProcessRuntime(ContainerRuntime):
                 # If this were cancelled, the pod's removal would race with it.
                 run = await finish(self._engine.create(path, spec))
             await finish(self._start_run(uid, run))
-        if text := self._cgroups.not_enforced(cgroup, config.limits):
+        if text := self._cgroups.not_enforced(config.limits):
             emit("LimitsNotEnforced", text)
         if config.attempt == 0:
             for text in forgiven_faults(spec):
@@ -346,15 +342,13 @@ class ProcessRuntime(ContainerRuntime):
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
         running = self._require_running(uid, name)
-        sandbox = PodFiles(self._pods_dir / uid).sandbox()
-        cgroup = str(sandbox.get("cgroup", "")) if sandbox else ""
-        if not cgroup:
-            raise StartError("ResizeError", "this node does not enforce cpu or memory limits")
-        try:
-            await in_thread(self._cgroups.resize, cgroup, name, limits)
-        except OSError as error:
-            raise StartError("ResizeError", str(error)) from error
-        running.write_spec(with_limits(running.spec(), limits))
+        await self._limits.resize_container(PodFiles(self._pods_dir / uid), running, limits)
+
+    async def limit_pod(self, uid: str, memory_bytes: int, memory_volumes: Sequence[Path]) -> None:
+        await self._limits.limit_pod(PodFiles(self._pods_dir / uid), memory_bytes, memory_volumes)
+
+    def pod_limit_error(self, uid: str) -> str:
+        return self._limits.pod_error(uid)
 
     async def release_network(self, uid: str) -> None:
         files = PodFiles(self._pods_dir / uid)
@@ -370,6 +364,7 @@ class ProcessRuntime(ContainerRuntime):
         for locks in self._volume_locks.pop(uid, {}).values():
             locks.close()
         await in_thread(remove_tree, files.path)
+        self._limits.forget_pod(uid)
         self._images.remove_nameless_in_background()
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
