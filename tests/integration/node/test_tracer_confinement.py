@@ -53,7 +53,8 @@ def test_a_command_reaches_only_the_processes_that_it_would_in_namespaces(share_
 
 
 def test_the_kernel_refuses_what_the_tracer_does_not_translate(tmp_path: Path) -> None:
-    (secret := tmp_path / "secret").write_text("made up")
+    secret = tmp_path / "secret"
+    secret.write_text("made up")
     with secret.open() as file, subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         code = f"""
 print(attempt(open, "/proc/{os.getpid()}/fd/{file.fileno()}"))

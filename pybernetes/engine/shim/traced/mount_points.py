@@ -161,7 +161,8 @@ def _mount(root: Root, target: str, source: str, *, read_only: bool = False) -> 
 
 def _create_path(root: Root, container_path: str, *, is_directory: bool) -> bytes:
     """Create a path of the container with its parents, and return it resolved."""
-    _cover_private_parent(root, container_path)
+    if root.host_mounts:
+        _cover_private_parent(root, container_path)
     file = root.resolve_for_set_up(container_path)
     if file.exists:
         return file.path
@@ -189,7 +190,7 @@ def _create_path(root: Root, container_path: str, *, is_directory: bool) -> byte
 def _cover_private_parent(root: Root, container_path: str) -> None:
     """Keep a path usable that lies in a private directory of the host, by covering that."""
     parent = ""
-    for name in container_path.split("/")[1:-1] if root.host_mounts else ():
+    for name in container_path.split("/")[1:-1]:
         parent += f"/{name}"
         directory = root.resolve_for_set_up(parent)
         if directory.exists and root.is_private(directory.path, directory.status):
