@@ -109,6 +109,7 @@ start_copy() {
         true | 1) flags+=(--strict) ;;
         false | 0) flags+=(--no-strict) ;;
     esac
+    [ -z "${PYBERNETES_KIND_ACCEPT_GAPS:-}" ] || flags+=(--accept-gap="$PYBERNETES_KIND_ACCEPT_GAPS")
     "$1" "$home/bin/pybernetes" up --from="$INPUT_FROM" --name="$name" --context="$name" \
         --timeout=300 "${flags[@]}" || fail "Cannot start a copy of $INPUT_FROM."
     "$home/bin/kind" export kubeconfig --name="${name#kind-}" --kubeconfig="${INPUT_KUBECONFIG:-}"

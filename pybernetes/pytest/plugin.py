@@ -71,6 +71,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         " cluster DNS; default), or host (default with full=False)",
     )
     group.addoption(
+        "--pyb-accept-gap",
+        metavar="LIST",
+        action="append",
+        help="let the clusters that pytest starts accept objects that rely on something that this"
+        " host cannot enforce, such as network-policy or user-ids",
+    )
+    group.addoption(
         "--pyb-kubernetes-version",
         metavar="LIST",
         action="append",
@@ -95,6 +102,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", "pybernetes: configure the `pyb` fixture")
     config.stash[_KEPT_KUBECONFIGS] = []
     config.stash[_VERSIONS] = _versions_of(config)
+    _accepted_gaps_of(config)  # only for its error
 
 
 def _versions_of(config: pytest.Config) -> list[str]:
@@ -113,6 +121,21 @@ def _versions_of(config: pytest.Config) -> list[str]:
         return [*dict.fromkeys(releases.parse(version).name for version in versions)]
     except ValueError as error:
         raise pytest.UsageError(f"--pyb-kubernetes-version: {error}") from None
+
+
+def _accepted_gaps_of(config: pytest.Config) -> tuple[str, ...]:
+    """Return the names of --pyb-accept-gap. Raises pytest.UsageError."""
+    option_values = config.getoption("--pyb-accept-gap")
+    if not option_values:
+        return ()
+    from pybernetes.contracts import gaps
+
+    names = gaps.split(",".join(option_values))
+    try:
+        gaps.require_known(names)
+    except ValueError as error:
+        raise pytest.UsageError(f"--pyb-accept-gap: {error}") from None
+    return names
 
 
 def _summary_of(config: pytest.Config) -> Summary:
@@ -166,6 +189,7 @@ def pyb_factory(
         _pyb_version,
         summary=_summary_of(pytestconfig),
         keeps_namespaces=pytestconfig.getoption("--pyb-keep"),
+        accepted_gaps=_accepted_gaps_of(pytestconfig),
     )
     watcher = Watcher(directory)
     pytestconfig.stash[_FACTORY] = clusters
