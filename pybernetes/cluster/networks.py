@@ -58,6 +58,8 @@ def choose(
 
     Raises ClusterError if another cluster has an explicit CIDR, or if no CIDR is left.
     """
+    if "service_cidr" in explicit_fields:
+        _require_routable_services(spec)
     reservations = reserve_all(spec, [name for name in FLAGS if name in explicit_fields])
     has_private_range = spec.privileged or _wants_private_cluster_ips(spec)
     in_use, routed = _host_networks() if has_private_range else ([], [])
@@ -79,6 +81,16 @@ def choose(
             with suppress(ClusterError):  # reserved by another cluster
                 return chosen, reservations + reserve_all(chosen, cidrs)
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
+
+
+def _require_routable_services(spec: ClusterSpec) -> None:
+    """Raise ClusterError for a Service range that only root could route on the host's network."""
+    is_on_host_network = spec.runtime != "fake" and not spec.has_rootless_network
+    if is_on_host_network and not spec.privileged and not spec.service_cidr.startswith("127."):
+        raise ClusterError(
+            f"--service-cidr: Invalid value: {spec.service_cidr!r}: without root, pods on the"
+            " host's network reach only a Service range within 127.0.0.0/8"
+        )
 
 
 def _wants_private_cluster_ips(spec: ClusterSpec) -> bool:

@@ -27,6 +27,12 @@ LOOPBACK = ClusterSpec(
 STRICT = replace(LOOPBACK, strict=True, rootless_network="isolated")
 
 
+def test_rootless_pods_on_the_hosts_network_get_no_private_service_range() -> None:
+    spec = replace(LOOPBACK, rootless_network="host", service_cidr="10.112.0.0/16")
+    with pytest.raises(ClusterError, match="reach only a Service range within 127"):
+        choose(spec, ("service_cidr",), ())
+
+
 def test_clusters_get_distinct_cidrs() -> None:
     with ExitStack() as stack:
         networks = set()
