@@ -73,6 +73,7 @@ def _status(arguments: argparse.Namespace) -> int:
             "grpc": grpc_access,
             "transport": spec.transport,
             "urls": urls,
+            "host_address": spec.gateway_ip,
             "backup": asdict(backups),
             "rotation": phases.summary(key_rotation),
             "kubernetes_version": spec.kubernetes_version,

@@ -102,6 +102,11 @@ def test_the_host_the_nodes_and_the_pods_reach_a_local_registry(user: User) -> N
     assert json.loads(tags) == {"name": "app", "tags": ["1"]}
 
 
+def test_the_registry_is_closed_at_the_machines_own_address(user: User) -> None:
+    get = f"curl --silent --noproxy '*' http://{user.machine.address}:5001/v2/; echo $?"
+    assert user.run(f"set +e; {get}") == "7\n"  # refused
+
+
 def test_an_internal_kubeconfig_works_in_pods_of_this_and_of_another_cluster(user: User) -> None:
     user.run("""
         kind create cluster --name other --kubeconfig other

@@ -38,7 +38,6 @@ apiVersion: kind.x-k8s.io/v1alpha4
 containerdConfigPatches:
 - |
   [plugins."io.containerd.grpc.v1.cri".registry]
-  mirrors."localhost:1".endpoint = ["http://127.0.0.1:2"]
   configs."{registry}".auth = {{username = "jo", password = "secret"}}
 """
 
@@ -173,19 +172,17 @@ def test_the_action_runs_only_the_images_of_docker_that_were_loaded(runner: Runn
 
 
 @pytest.mark.needs("sudo", "setpriv", "node")
-def test_the_action_on_docker_warns_that_mirrors_do_not_apply(
+def test_the_action_on_docker_uses_loaded_images_and_logins(
     runner: Runner, registry: ImageRegistry
 ) -> None:
     machine = runner.machine
     machine.env["PYBERNETES_KIND_RUNTIME"] = "docker"
+    machine.env["PYBERNETES_NODEAGENT_REGISTRY_MIRRORS"] = "localhost:1=127.0.0.1:2"
     (runner.home / "kind.yaml").write_text(KIND_CONFIG.format(registry=registry.host))
     (runner.home / "image.tar").write_bytes(busybox_archive())
     client = json.loads(machine.run("kubectl", "version", "--client", "-o=json"))["clientVersion"]
     result = runner.action("main", config="kind.yaml", kubectl_version=client["gitVersion"])
     assert result.returncode == 0, result.stdout + result.stderr
-    assert (
-        "::warning::containerdConfigPatches: mirrors and insecure_skip_verify are" in result.stdout
-    )
     (node,) = machine.kubectl_json("get", "nodes")["items"]
     assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("docker://")
 
