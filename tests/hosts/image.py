@@ -174,7 +174,9 @@ def _install_python(root: Path) -> None:
     packages = (f"python={PYTHON}", "pip")
     run("micromamba", "create", "--yes", "--quiet", "--channel=conda-forge", *prefix, *packages)
     # A program without bytecode takes minutes to start on the emulated processor.
-    run("chroot", root, "/opt/python/bin/python3", "-m", "compileall", "-q")
+    # The directory is named, because compileall would otherwise leave out the packages.
+    library = f"/opt/python/lib/python{PYTHON}"
+    run("chroot", root, "/opt/python/bin/python3", "-m", "compileall", "-q", library)
 
 
 def _bootstrap(root: Path, wheels: Path, packages: tuple[str, ...]) -> None:

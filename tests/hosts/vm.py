@@ -13,7 +13,8 @@ from .image import CACHE
 
 TIMEOUT_S = 1200
 """The timeout of one command. The emulated CPU is about twenty times slower than the host's."""
-KERNEL_ARGUMENTS = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off"
+KERNEL_ARGUMENTS = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off norandmaps"
+"""With `norandmaps`, programs keep their addresses, so that qemu reuses their translated code."""
 PRELUDE = """
 set -eo pipefail
 trap 'echo "line $LINENO failed: $BASH_COMMAND"' ERR
