@@ -11,11 +11,12 @@ DIRECTORY: Final = "/etc/apparmor.d"
 """apparmor.service loads its files at boot."""
 CONTAINERS: Final = "pybernetes-containers"
 CONTAINERS_PROFILE: Final = (
-    f"profile {CONTAINERS} flags=(attach_disconnected,mediate_deleted)"
+    f"abi <abi/3.0>, profile {CONTAINERS} flags=(attach_disconnected,mediate_deleted)"
     " { capability, dbus, file, mount, network, pivot_root, ptrace, signal, umount, unix, }"
 )
-"""It names no `abi`, like Docker's profile. Every parser then accepts it, and leaves newer kinds
-of access, such as `userns`, unrestricted.
+"""The old `abi` leaves newer kinds of access unrestricted, such as `userns`.
+
+A rule for those would be a syntax error for AppArmor 3.
 """
 
 

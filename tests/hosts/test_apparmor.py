@@ -98,6 +98,11 @@ def test_root_loads_the_profile_for_containers_itself(vm):
     assert run_mysql(vm.root, "spared") == ["settings", OWN_LABEL]
 
 
+def test_the_profile_for_containers_allows_user_namespaces_and_mounts(vm):
+    security = {"capabilities": {"add": ["SYS_ADMIN"]}}
+    vm.root(start("mounts", "unshare -Urm mount -t tmpfs none /tmp", SUCCEEDED, security))
+
+
 def test_a_privileged_container_is_unconfined_as_on_kubernetes(vm):
     vm.root(start("privileged", "cat /proc/1/attr/current", SUCCEEDED, {"privileged": True}))
     assert vm.root("kubectl logs privileged") == "unconfined"

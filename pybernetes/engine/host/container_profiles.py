@@ -22,7 +22,7 @@ from .restrictions import APPARMOR_ENABLED
 ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
 """The default profiles that other engines load. Unlike ours, they restrict a container."""
 LOADED_PROFILES: Final = Path("/sys/kernel/security/apparmor/policy/profiles")
-"""It has a directory for each profile, which any user may read."""
+"""The kernel shows each profile as a directory here, which any user may read."""
 LOAD_TIMEOUT_S: Final = 60
 
 log = get_logger("apparmor")

@@ -19,7 +19,7 @@ import signal
 import socket
 from contextlib import suppress
 
-from pybernetes.linux import prctl
+from pybernetes.linux import apparmor_labels, prctl
 from pybernetes.linux.pids import exit_descriptor
 
 from ..spec import LOG_FILE, StartError
@@ -33,6 +33,8 @@ from .protocol import OK
 
 PRIVATE_UMASK = 0o077
 """The shim's own umask, which keeps its records from other users."""
+HAS_OWN_PROFILE = apparmor_labels.has_own_profile()
+"""Whether the fork server has our AppArmor profile. One read spares each shim some pages."""
 
 
 def run(directory: str, boot: str, client: socket.socket) -> None:
@@ -49,6 +51,9 @@ def run(directory: str, boot: str, client: socket.socket) -> None:
         launched = launch_in_fork(directory, boot)
     else:
         launched = launch(directory, boot, shim_pid=os.getpid())
+    if HAS_OWN_PROFILE:
+        # A confined container would refuse our signals, even the one that our death sends.
+        apparmor_labels.leave_own_profile()
     end_descriptor = _open_end_descriptor(launched)
     try:
         terminal = send_go_and_wait_for_exec(launched)
