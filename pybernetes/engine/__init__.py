@@ -24,7 +24,7 @@ A spec has one of four modes (`spec.Mode`):
     root    root             yes         overlay, bind mounts      a user of the host
     user    user namespaces  yes         overlay, bind mounts      a subordinate ID, or the caller
     traced  ptrace           no          imitated (`shim/traced`)  the caller, shown as another
-    plain   nothing          no          none                      the caller; for root, any user
+    plain   Landlock         no          none                      the caller; for root, any user
 
 Without an image, a container runs on the host's files, less those that its spec hides. A traced
 container's files cannot have real owners, so theirs are *recorded* (`host/owner_keeping.py`).
