@@ -12,12 +12,10 @@ Each change is first recorded (`setting_records.py`), so a kill at any instant c
 """
 
 import asyncio
-from collections.abc import Collection
 from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
-from zlib import crc32
 
 from pybernetes.linux import close_wait
 from pybernetes.linux.netlink import NO_OWNER, Netlink
@@ -91,18 +89,13 @@ class HostSettings:
             elif _is_on(IP_FORWARD):
                 self._forget_forwarding(records)
             else:
-                self._write_filter(kernel, records, _changed_interfaces(kernel, records))
+                self._write_filter(kernel, records)
 
     def _enable_forwarding(self, kernel: Netlink, records: Records) -> None:
         disabled = [interface for interface in list_interfaces(kernel) if _is_disabled(interface)]
         for interface in disabled:
             records.add(Record(Kind.FORWARDING, interface.number))
-        changed = _changed_interfaces(kernel, records)
-        existing_indexes = {interface.number for interface in changed}
-        for record in records.of(Kind.FORWARDING):
-            if record.value not in existing_indexes:
-                records.delete(record)
-        self._write_filter(kernel, records, changed)  # before any interface forwards
+        self._write_filter(kernel, records)  # before any interface forwards
         for interface in disabled:
             _set_forwarding(interface, is_on=True)
 
@@ -120,25 +113,24 @@ class HostSettings:
         records.delete_all(Kind.FILTER)
         records.delete_all(Kind.FORWARDING)
 
-    def _write_filter(
-        self, kernel: Netlink, records: Records, changed: Collection[Interface]
-    ) -> None:
+    def _write_filter(self, kernel: Netlink, records: Records) -> None:
+        changed = _changed_interfaces(kernel, records)
         pod_networks = _pod_networks(records)
         limited = [
             interface for interface in changed if not interface.belongs_to_cluster(pod_networks)
         ]
         # A worker forwards some addresses of its local load balancer range; see `relays.py`.
         local_ranges = [network for network, owner in kernel.local_networks() if owner != NO_OWNER]
-        messages = forwarding.forwarding_filter(
+        desired = forwarding.Filter(
             interfaces=[interface.number for interface in limited],
             bridges=[interface.number for interface in limited if interface.is_bridge],
             destinations=sorted({*pod_networks, *local_ranges}),
         )
         # Each write wakes the other proxies, so a filter that is up to date must be left alone.
-        written = Record(Kind.FILTER, crc32(repr(messages).encode()))
+        written = Record(Kind.FILTER, desired.checksum())
         if records.of(Kind.FILTER) != [written] or not self._nftables.has_table(forwarding.TABLE):
             records.delete_all(Kind.FILTER)
-            self._nftables.commit(messages)
+            self._nftables.commit(desired.messages())
             records.add(written)
 
 
@@ -147,9 +139,11 @@ def _pod_networks(records: Records) -> list[IPv4Network]:
 
 
 def _changed_interfaces(kernel: Netlink, records: Records) -> list[Interface]:
-    """Return the interfaces that did not forward before."""
+    """Return the interfaces that did not forward before, and forget those that are gone."""
     indexes = {record.value for record in records.of(Kind.FORWARDING)}
     interfaces = list_interfaces(kernel, also=indexes)
+    for index in indexes - {interface.number for interface in interfaces}:
+        records.delete(Record(Kind.FORWARDING, index))
     return [interface for interface in interfaces if interface.number in indexes]
 
 
