@@ -69,6 +69,7 @@ RTA_DST = 1
 RTA_OIF = 4
 RTA_GATEWAY = 5
 RTA_PRIORITY = 6
+RTA_PREFSRC = 7
 RTA_METRICS = 8
 RTAX_MTU = 2
 RTA_TABLE = 15
@@ -128,6 +129,8 @@ class NextHop(NamedTuple):
     gateway: IPv4Address
     link: int = 0
     """Link index for an on-link gateway; 0 lets the kernel choose the link by network."""
+    source: IPv4Address | None = None
+    """The source address of the host's own packets; None lets the kernel choose it."""
 
 
 class Route(NamedTuple):
@@ -311,6 +314,8 @@ class Netlink:
         """
         body = _route_body(network, owner, RTNH_F_ONLINK if hop.link else 0)
         body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
+        if hop.source is not None:
+            body += attribute(RTA_PREFSRC, hop.source.packed)
         self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
 
     def remove_route(self, network: IPv4Network, owner: int = NO_OWNER) -> None:
@@ -328,7 +333,9 @@ class Netlink:
                     link = number_in(attributes, RTA_OIF) if flags & RTNH_F_ONLINK else 0
                     network = IPv4Network((attributes[RTA_DST], prefix))
                     gateway = IPv4Address(attributes[RTA_GATEWAY])
-                    next_hops[network] = NextHop(gateway, link)
+                    packed_source = attributes.get(RTA_PREFSRC)
+                    source = IPv4Address(packed_source) if packed_source else None
+                    next_hops[network] = NextHop(gateway, link, source)
         return next_hops
 
     def own_network(self, network: IPv4Network, owner: int = NO_OWNER) -> None:

@@ -140,7 +140,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     if predecessor is None:
         lifecycle.serve_dns()
     _start_firewall(proxy, routing, firewall)
-    await _configure_host(proxy)
+    _start_machines(proxy, firewall)
+    await _route_cluster_ips(config)
 
     if config.kubeconfig is not None and tls is not None:
         from .renewal import renew  # only a machine that has joined a cluster renews certificates
@@ -358,14 +359,18 @@ def _create_host_network(config: Config, bound: Bound, resources: AsyncExitStack
     return network
 
 
-async def _configure_host(proxy: Proxy) -> None:
-    """Set up the kernel's routes to other machines and for cluster IPs."""
+def _start_machines(proxy: Proxy, firewall: Firewall) -> None:
+    """Start the task that maintains the routes to other machines."""
     config = proxy.config
     if anyip.is_needed(config.service_cidr):
         remote_machines = Machines(
-            config, proxy.informers, proxy.events, proxy.engine.network.clients
+            config, proxy.informers, proxy.events, proxy.engine.network.clients, firewall
         )
+        remote_machines.restore()  # before the firewall's task first runs
         proxy.writers.start(remote_machines.run(), "machines")
+
+
+async def _route_cluster_ips(config: Config) -> None:
     service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)

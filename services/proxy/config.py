@@ -54,7 +54,7 @@ class Config(ComponentOptions):
     )
     data_dir: Path | None = option(None, "directory that keeps the routing table across restarts")
     local_bridge: str = option(
-        "", "pod bridge; if set, packets from other hosts to pod and Service IPs are dropped"
+        "", "pod bridge of a single-machine cluster; if unset, its other machines may reach pods"
     )
     no_masquerade: tuple[str, ...] = option(
         (), "comma-separated CIDRs that see pod IPs as the source, instead of this machine's"
@@ -177,7 +177,7 @@ def serves_ingress(config: Config) -> bool:
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
     """Return the networks that need firewall rules; the kernel itself protects 127/8."""
     networks = map(ipaddress.IPv4Network, (config.cluster_cidr, config.service_cidr))
-    if not config.local_bridge or config.rootless_network:
+    if config.rootless_network or not (config.local_bridge or has_host_bridge(config)):
         return []
     return [network for network in networks if not network.is_loopback]
 

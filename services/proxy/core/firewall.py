@@ -1,12 +1,12 @@
 """The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN.
 
-`isolation`, `nat`, `unserved_ports` and `tunnel` each return the netlink messages that replace one
-table. Throughout this module, `pods` is the cluster's pod network.
+`isolation`, `peer_isolation`, `nat`, `unserved_ports` and `tunnel` each return the netlink messages
+that replace one table. Throughout this module, `pods` is the cluster's pod network.
 """
 
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
-from typing import Final
+from typing import Final, NamedTuple
 
 from . import nft
 
@@ -44,9 +44,25 @@ VNI_BYTES = 3
 """The offset of the VXLAN VNI from the UDP header, and its length."""
 
 
+class Admitted(NamedTuple):
+    """What may reach the pods and Services of a cluster that other machines can join."""
+
+    machine_ips: frozenset[IPv4Address] = frozenset()
+    """The cluster's other machines."""
+    has_neighbors: bool = False
+    """Whether pods of other machines arrive without the tunnel, so on the host's own interfaces."""
+    bridges: tuple[str, ...] = ()
+    """The bridges of this machine's pods."""
+
+
 def isolation_table(bridge: str) -> str:
     """Return the name of the table that `isolation` writes."""
     return f"pybernetes-{bridge}"
+
+
+def peer_isolation_table(pods: IPv4Network) -> str:
+    """Return the name of the table that `peer_isolation` writes."""
+    return f"pybernetes-peers-{pods.network_address}"
 
 
 def nat_table(pods: IPv4Network) -> str:
@@ -110,9 +126,9 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
     ]
 
 
-def arrives_locally(bridge: str) -> list[bytes]:
+def arrives_locally(*bridges: str) -> list[bytes]:
     """Return a match for each interface from which an isolated cluster may be reached."""
-    names = (*LOCAL_INTERFACES, bridge.encode() + b"\0")
+    names = (*LOCAL_INTERFACES, *(bridge.encode() + b"\0" for bridge in bridges))
     return [nft.meta(nft.META_IIFNAME) + nft.compare(name) for name in names]
 
 
@@ -126,25 +142,77 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
     carry the same addresses, as kind's does.
     """
     table = isolation_table(bridge)
+    accept_rules = _accept_own_traffic([bridge])
+    to_pods = _leaves_through(bridge.encode() + b"\0") + nft.verdict(nft.DROP)
+    return _isolation_chains(
+        table,
+        input_rules=[*accept_rules, *_drop_destinations(networks)],
+        forward_rules=[*accept_rules, to_pods],
+    )
+
+
+def peer_isolation(
+    pods: IPv4Network, networks: Iterable[IPv4Network], admitted: Admitted
+) -> list[nft.Message]:
+    """Like `isolation`, for a cluster that other machines can join. It lets `admitted` in."""
+    table = peer_isolation_table(pods)
     accept = nft.verdict(nft.ACCEPT)
     drop = nft.verdict(nft.DROP)
-    accept_rules = [
-        *(match + accept for match in arrives_locally(bridge)),
-        nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY) + accept,
-        nft.conntrack_state(nft.STATUS_DNAT, nft.CT_STATUS) + accept,
+    from_pods = nft.source() + nft.within(pods)
+    to_pods = nft.destination() + nft.within(pods)
+    accept_rules = _accept_own_traffic(admitted.bridges)
+    accept_rules.append(nft.source() + nft.in_set("machines") + accept)
+    input_rules = [*accept_rules]
+    forward_rules = [*accept_rules]
+    if admitted.has_neighbors:
+        input_rules.append(from_pods + accept)
+        forward_rules.append(from_pods + to_pods + accept)
+    input_rules += _drop_destinations(networks)
+    # A packet that only passes through to a neighbor's pods is checked by that neighbor.
+    for name in (INTERFACE_PREFIX, *(bridge.encode() + b"\0" for bridge in admitted.bridges)):
+        forward_rules.append(_leaves_through(name) + to_pods + drop)
+    # The openings accept every packet with a pod's source, which a stranger could use to get into
+    # the host's other networks.
+    forward_rules += [to_pods + accept, from_pods + drop]
+    return _isolation_chains(
+        table,
+        input_rules=input_rules,
+        forward_rules=forward_rules,
+        sets=nft.address_set(table, "machines", sorted(admitted.machine_ips)),
+    )
+
+
+def _accept_own_traffic(bridges: Iterable[str]) -> list[bytes]:
+    matches = [
+        *arrives_locally(*bridges),
+        nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY),
+        nft.conntrack_state(nft.STATUS_DNAT, nft.CT_STATUS),
     ]
-    to_host = [
-        *accept_rules,
-        *(nft.destination() + nft.within(network) + drop for network in networks),
-    ]
-    to_pods = [
-        *accept_rules,
-        nft.meta(nft.META_OIFNAME) + nft.compare(bridge.encode() + b"\0") + drop,
-    ]
+    return [match + nft.verdict(nft.ACCEPT) for match in matches]
+
+
+def _drop_destinations(networks: Iterable[IPv4Network]) -> list[bytes]:
+    return [nft.destination() + nft.within(network) + nft.verdict(nft.DROP) for network in networks]
+
+
+def _leaves_through(name: bytes) -> bytes:
+    return nft.meta(nft.META_OIFNAME) + nft.compare(name)
+
+
+def _isolation_chains(
+    table: str,
+    *,
+    input_rules: Iterable[bytes],
+    forward_rules: Iterable[bytes],
+    sets: Iterable[nft.Message] = (),
+) -> list[nft.Message]:
     return [
         *nft.empty_table(table),
-        *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, to_host),
-        *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, to_pods),
+        *sets,
+        *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, input_rules),
+        *nft.base_chain(
+            table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, forward_rules
+        ),
     ]
 
 

@@ -54,6 +54,8 @@ class Plan(NamedTuple):
     """This machine's VXLAN tunnel endpoint; None while no route needs it."""
     problems: Mapping[str, str]
     """Why a node has no route, by its name."""
+    own_ip: IPv4Address | None = None
+    """The address by which the other machines know this one; None if it runs no node."""
 
 
 def site_of(node: Node) -> Site:
@@ -179,7 +181,8 @@ def plan_routes(
         tunnel_end = TunnelEnd(
             outer=IPv4Address(own_site.machine_ip), inner=local_gateways[own_site]
         )
-    return Plan(peers, tunnel_end, problems)
+    own_ip = IPv4Address(own_site.machine_ip) if own_site else None
+    return Plan(peers, tunnel_end, problems, own_ip)
 
 
 def relays(

@@ -8,6 +8,7 @@ Like the routes, the tables outlive the process, so pods stay connected while it
 """
 
 import asyncio
+import errno
 import json
 import os
 from collections.abc import Callable, Iterable
@@ -15,6 +16,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Final
 
+from pybernetes.component.crashes import Fatal
 from pybernetes.linux.bridge_filter import BRIDGE_SYSCTLS, lacks_bridge_filter
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
@@ -25,12 +27,17 @@ from ..core import firewall as own_tables
 from ..core import nft, openings
 from ..network.host_settings import HostSettings
 from .host_firewall import HostFirewall, modprobe
-from .nftables import Nftables, wait_for_foreign_change
+from .nftables import NO_NFTABLES_ERRNOS, Nftables, wait_for_foreign_change
 
 CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
 """The delay after a host firewall change, to batch the changes of a reload."""
+UNSUPPORTED_ERRNOS: Final = (*NO_NFTABLES_ERRNOS, errno.ENOENT)
+"""The errors of a kernel that lacks nftables, or one of the expressions in a rule."""
+NFTABLES_FIX: Final = (
+    "run `sudo modprobe -a nf_tables nft_ct` on the host, or start a new cluster without root"
+)
 
 log = get_logger("firewall")
 
@@ -40,6 +47,7 @@ class Firewall:
 
     def __init__(self, config: Config) -> None:
         self._config = config
+        self._admitted = own_tables.Admitted()
         self._pods = IPv4Network(config.cluster_cidr)
         self._no_masquerade = tuple(map(IPv4Network, config.no_masquerade))
         self._nftables = Nftables()
@@ -58,11 +66,7 @@ class Firewall:
             await asyncio.to_thread(_load_bridge_filter)
         async with asyncio.TaskGroup() as tasks:
             if protected_networks(self._config):
-                table = own_tables.isolation_table(self._config.local_bridge)
-                consequence = "other machines with a route can reach pods and Services"
-                tasks.create_task(
-                    _maintain_table(self._nftables, table, self._isolation_messages, consequence)
-                )
+                tasks.create_task(self._maintain_isolation())
             if has_host_bridge(self._config):
                 consequence = "pods cannot reach other machines, and backends do not see client IPs"
                 table = own_tables.nat_table(self._pods)
@@ -94,16 +98,29 @@ class Firewall:
             except OSError as error:  # the networks are routed even without this table
                 log.warning("cannot refuse the ports that no Service has", error=str(error))
 
+    def admit(self, admitted: own_tables.Admitted) -> None:
+        """Let the cluster's other machines in, and no others. Blocks. Raises OSError."""
+        is_open_to_peers = protected_networks(self._config) and not self._config.local_bridge
+        if is_open_to_peers and admitted != self._admitted:
+            previous = self._admitted
+            self._admitted = admitted
+            try:
+                self._nftables.commit(self._isolation_messages())
+            except OSError:
+                self._admitted = previous  # so that the caller's next attempt is a change again
+                raise
+
     def remove(self) -> None:
         """Delete the rules, and restore the host's settings. Raises OSError."""
-        if has_host_bridge(self._config):
-            self._host_settings.release()
         if protected_networks(self._config):
-            self._nftables.remove(own_tables.isolation_table(self._config.local_bridge))
+            self._nftables.remove(self._isolation_table())
         if has_host_bridge(self._config):
+            # The cluster may have had an API address earlier.
+            self._nftables.remove(own_tables.peer_isolation_table(self._pods))
             self._nftables.remove(own_tables.nat_table(self._pods))
             self._nftables.remove(own_tables.unserved_ports_table(self._pods))
             self._report([])  # deletes the saved report
+            self._host_settings.release()
             self._host_firewall.remove()
 
     def _lacks_bridge_filter(self) -> bool:
@@ -115,9 +132,26 @@ class Firewall:
         own_networks = {networks.services, networks.load_balancers or networks.services}
         return sorted({*own_networks, *self._extra_service_networks})
 
+    async def _maintain_isolation(self) -> None:
+        """Keep the table that isolates the cluster. Raises Fatal if the kernel cannot have it."""
+        await _maintain_table(
+            self._nftables,
+            self._isolation_table(),
+            self._isolation_messages,
+            "other machines with a route can reach pods and Services",
+            is_required=True,
+        )
+
+    def _isolation_table(self) -> str:
+        if self._config.local_bridge:
+            return own_tables.isolation_table(self._config.local_bridge)
+        return own_tables.peer_isolation_table(self._pods)
+
     def _isolation_messages(self) -> list[nft.Message]:
         networks = (*protected_networks(self._config), *sorted(self._extra_service_networks))
-        return own_tables.isolation(self._config.local_bridge, networks)
+        if self._config.local_bridge:
+            return own_tables.isolation(self._config.local_bridge, networks)
+        return own_tables.peer_isolation(self._pods, networks, self._admitted)
 
     def _unserved_messages(self) -> list[nft.Message]:
         return own_tables.unserved_ports(self._pods, self._service_networks())
@@ -189,8 +223,13 @@ async def _maintain_table(
     table: str,
     build_messages: Callable[[], list[nft.Message]],
     consequence: str,
+    *,
+    is_required: bool = False,
 ) -> None:
-    """Write a table now and whenever it is missing; after a failure, log the `consequence`."""
+    """Write a table now and whenever it is missing; after a failure, log the `consequence`.
+
+    If the kernel lacks something for a table that `is_required`, raises Fatal instead.
+    """
     last_error = ""
     while True:
         try:
@@ -199,6 +238,10 @@ async def _maintain_table(
             last_error = ""
             await nftables.wait_until_missing(table)
         except OSError as error:
+            if is_required and error.errno in UNSUPPORTED_ERRNOS:
+                cause = f"the kernel lacks nf_tables or its conntrack support ({error.strerror})"
+                restriction = Restriction(f"{cause}, so {consequence}", NFTABLES_FIX)
+                raise Fatal(str(restriction)) from error
             if str(error) != last_error:
                 hint = "this needs CAP_NET_ADMIN, and a kernel with nf_tables and NAT"
                 log.error(consequence, error=str(error), hint=hint)

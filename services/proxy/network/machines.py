@@ -2,7 +2,7 @@
 
 `Machines` watches the Nodes, and has `core/machines.py` plan which machine, or `Peer`, gets the
 traffic for each remote pod CIDR. `KernelRoutes` applies the plan, and keeps an nftables table that
-admits only the peers to the tunnel.
+admits only the peers to the tunnel. The `Firewall` is told which machines may reach the pods.
 
 A worker also gets the routes that `relays` chooses, to Ingresses and Gateways.
 
@@ -10,14 +10,16 @@ The routes and the tunnel outlive the process. A single-machine cluster needs no
 """
 
 import asyncio
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
+from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
+from pybernetes.client.kinds import key_of
 from pybernetes.linux.netlink import Netlink, NextHop
 from pybernetes.logs import get_logger
 
@@ -27,7 +29,9 @@ from ..core.machines import Peer, Plan, Site, plan_routes, site_of
 from ..core.nodes import NOT_SIMULATED
 from ..firewall.client_addresses import ClientAddresses
 from ..firewall.nftables import Nftables
-from .relays import GatewayRelay
+from ..firewall.pod_network import Firewall
+from .interfaces import list_interfaces
+from .relays import API_SERVERS, GatewayRelay
 from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 
 RETRY_S: Final = 5.0
@@ -53,11 +57,15 @@ class Machines:
         informers: Informers,
         events: EventRecorder,
         client_addresses: ClientAddresses | None,
+        pod_firewall: Firewall,
     ) -> None:
+        self._firewall = pod_firewall
+        self._may_have_peers = not config.local_bridge
         self._client_addresses = client_addresses
         """Preserves clients' source IPs, for which it must know the remote pod CIDRs."""
         self._events = events
         self._nodes: Informer[Node] = informers.of(Node, label_selector=NOT_SIMULATED)
+        self._slices = informers.of(EndpointSlice)
         self._cluster_cidr = IPv4Network(config.cluster_cidr)
         self._kernel_routes = KernelRoutes(config)
         self._changed = asyncio.Event()
@@ -67,6 +75,21 @@ class Machines:
         self._last_error = ""
         """Why the last sync failed; empty if it succeeded."""
         self._nodes.add_handler(self._node_changed)
+        if self._may_have_peers:
+            self._slices.add_handler(self._slice_changed)
+
+    def restore(self) -> None:
+        """Admit the machines to which the previous proxy has routes, until the Nodes are known."""
+        if not self._may_have_peers:
+            return
+        try:
+            self._admit(self._kernel_routes.routed_peers(), api_server_ips=())
+        except OSError as error:
+            log.error("cannot admit the cluster's other machines", error=str(error))
+
+    def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
+        if any(key_of(changed) == API_SERVERS for changed in (old, new) if changed):
+            self._changed.set()
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Ignore heartbeats: only a node's routing-related fields matter."""
@@ -78,6 +101,8 @@ class Machines:
         await self._nodes.synced.wait()
         await self._gateway_relay.synced()
         with ExitStack() as resources:
+            if self._may_have_peers:  # the firewall must learn of the pod bridge
+                resources.enter_context(watching(RTMGRP_IPV4_IFADDR, self._changed.set))
             is_multi_machine = False
             while True:
                 self._changed.clear()
@@ -103,6 +128,11 @@ class Machines:
             if self._client_addresses is not None:
                 self._client_addresses.set_remote(plan.peers.keys())
             self._report(plan.problems)
+            api_server_ips = self._api_server_ips() if sites else set()
+            if plan.own_ip is None:
+                plan = plan._replace(own_ip=min(api_server_ips & local_ips, default=None))
+            if self._may_have_peers:
+                self._admit(plan.peers.values(), api_server_ips - local_ips)
             relays = self._gateway_relay.routes(plan.peers.values(), local_ips)
             errors = await asyncio.to_thread(self._kernel_routes.apply, plan, relays)
             error = "; ".join(errors)
@@ -111,6 +141,25 @@ class Machines:
         if error and error != self._last_error:
             log.error("pods on other machines cannot be reached", error=error)
         self._last_error = error
+
+    def _api_server_ips(self) -> set[IPv4Address]:
+        """Return the addresses of the control-plane machines, which need not run a node."""
+        endpoint_slice = self._slices.get(*API_SERVERS)
+        if endpoint_slice is None or endpoint_slice.address_type != "IPv4":
+            return set()
+        endpoints = endpoint_slice.endpoints
+        return {IPv4Address(address) for endpoint in endpoints for address in endpoint.addresses}
+
+    def _admit(self, peers: Collection[Peer], api_server_ips: Iterable[IPv4Address]) -> None:
+        with Netlink() as kernel:
+            interfaces = list_interfaces(kernel)
+        bridges = [link.name for link in interfaces if link.is_pod_bridge(self._cluster_cidr)]
+        admitted = firewall.Admitted(
+            machine_ips=frozenset((*(peer.ip for peer in peers), *api_server_ips)),
+            has_neighbors=any(not peer.is_tunneled for peer in peers),
+            bridges=tuple(bridges),
+        )
+        self._firewall.admit(admitted)
 
     def _report(self, problems: Mapping[str, str]) -> None:
         for name, reason in problems.items() - self._reported_problems.items():
@@ -154,6 +203,16 @@ class KernelRoutes:
             tunnel_index = links.index(self._device_name)
             return {address.ip for index, address in links.all_addresses() if index != tunnel_index}
 
+    def routed_peers(self) -> list[Peer]:
+        """Return the machines to whose pods the kernel has routes. Raises OSError."""
+        with Netlink() as links:
+            routes = links.routes(UNTAGGED)
+        return [
+            Peer(hop.gateway, is_tunneled=hop.link != NO_LINK)
+            for network, hop in routes.items()
+            if network.subnet_of(self._cluster_cidr)
+        ]
+
     def apply(self, plan: Plan, relays: Mapping[IPv4Network, Peer]) -> list[str]:
         """Reconcile the routes with the plan; return the errors. Raises OSError."""
         with Netlink() as links:
@@ -167,8 +226,8 @@ class KernelRoutes:
             # to pods is recognized by its destination in the cluster CIDR. A relay leads elsewhere,
             # so it needs a tag that identifies this cluster.
             cluster_tag = int(self._cluster_cidr.network_address)
-            errors += self._set_routes(links, plan.peers, tunnel_index, owner_tag=UNTAGGED)
-            errors += self._set_routes(links, relays, tunnel_index, owner_tag=cluster_tag)
+            errors += self._set_routes(links, plan.peers, tunnel_index, plan.own_ip, UNTAGGED)
+            errors += self._set_routes(links, relays, tunnel_index, plan.own_ip, cluster_tag)
         return errors
 
     def remove(self) -> None:
@@ -212,7 +271,12 @@ class KernelRoutes:
         return index
 
     def _set_routes(
-        self, links: Netlink, desired: Mapping[IPv4Network, Peer], tunnel_index: int, owner_tag: int
+        self,
+        links: Netlink,
+        desired: Mapping[IPv4Network, Peer],
+        tunnel_index: int,
+        own_ip: IPv4Address | None,
+        owner_tag: int,
     ) -> Iterator[str]:
         """Set the routes, and yield the errors, so that one failure does not block the others."""
         existing = links.routes(owner_tag)
@@ -223,7 +287,10 @@ class KernelRoutes:
         for network, peer in desired.items():
             if peer.is_tunneled and tunnel_index == NO_LINK:
                 continue
-            hop = NextHop(gateway=peer.ip, link=tunnel_index if peer.is_tunneled else NO_LINK)
+            if peer.is_tunneled:
+                hop = NextHop(gateway=peer.ip, link=tunnel_index)
+            else:  # the peer's firewall admits only one of this machine's addresses
+                hop = NextHop(gateway=peer.ip, source=own_ip)
             if existing.get(network) != hop:
                 try:
                     links.add_route(network, hop, owner_tag)

@@ -47,7 +47,6 @@ RULES_MAX: Final = 1_024
 PRIORITY: Final = 100
 """The rule priority: after the local routing table, and before the rules of VPNs."""
 
-RTA_PREFSRC = 7
 PORT_RANGE: Final = struct.Struct("=HH")
 IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
 
@@ -138,5 +137,5 @@ class PortRules:
             header.pack()
             + number_attribute(netlink.RTA_OIF, kernel.index("lo") or 0)
             + number_attribute(RTA_TABLE, self._table_id)
-            + attribute(RTA_PREFSRC, self._service_cidr[1].packed)
+            + attribute(netlink.RTA_PREFSRC, self._service_cidr[1].packed)
         )

@@ -7,6 +7,7 @@ import json
 import signal
 import socket
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import permutations
 
@@ -199,6 +200,17 @@ def assert_only_machines_may_use_the_tunnel(machine, pod, allowed, source, other
         assert server.recv(9) == bytes([len(others)])
 
 
+def assert_strangers_reach_only_the_api(control, stranger, pods, web):
+    """The stranger routes the cluster's ranges to a machine that has a peer on each path."""
+    stranger.run("ip", "route", "add", "10.0.0.0/8", "via", control.address)
+    client = Endpoint.of_machine(stranger)
+    targets = [(pod.address, PORT) for pod in pods]
+    targets += [(web, 80), (control.spec.node_ip(1), NODE_PORT)]
+    with ThreadPoolExecutor(len(targets)) as threads:
+        assert not any(threads.map(lambda target: client.reaches(*target), targets))
+    stranger.call(socket.create_connection, (control.address, control.spec.api_port)).close()
+
+
 def assert_repairs(control, far, pods):
     """Check that deleted network state is restored, and a Node with a wrong pod CIDR is ignored."""
     before = route_devices(far.machine)
@@ -222,7 +234,8 @@ def assert_repairs(control, far, pods):
 
 def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
     one, near, far = machines = lab.add("one"), lab.add("near"), lab.add("far", subnet=1)
-    outside = Endpoint.of_machine(lab.add("outside"))
+    stranger = lab.add("outside")
+    outside = Endpoint.of_machine(stranger)
     lab.router.run("nft", "-f", "-", stdin=ROUTER_FILTER)
     lab.router.run("ip", "link", "set", "subnet1", "mtu", str(SMALL_MTU))
     far.run("ip", "link", "set", "lan", "mtu", str(SMALL_MTU))
@@ -247,6 +260,7 @@ def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
         assert far.path(f"/sys/class/net/{DEVICE}/mtu").read_text() == f"{SMALL_MTU - 50}\n"
         hosts = [Endpoint.of_machine(each) for each in machines]
         web = assert_services_work(one, pods, hosts, outside)
+        assert_strangers_reach_only_the_api(one, stranger, pods, web)
         for name in ("near", "far"):
             until(lambda n=name: one.attempt("kubectl", "logs", n).stdout, "started\n")
         client = ("python3", "-c", API_VERSION, f"{one.address}:{one.spec.api_port}")

@@ -193,6 +193,14 @@ def test_pods_are_reachable_with_legacy_iptables_and_docker_28(lab):
     host.run("iptables-legacy", "-A", "FORWARD", "-d", "10.244.0.0/16", "-j", "ACCEPT")
     with cluster(host, outside, f"--api-address={host.address}") as pods:
         pods.wait()
+        peer = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": "outside"},
+            "spec": {"podCIDR": "10.244.9.0/24"},
+            "status": {"addresses": [{"type": "ExternalIP", "address": outside.address}]},
+        }
+        host.kubectl("create", "-f", "-", stdin=yaml.safe_dump(peer))
         docker = f"""*filter
             :DOCKER -
             -A DOCKER ! -i {host.spec.bridge} -o {host.spec.bridge} -j DROP

@@ -18,7 +18,7 @@ LAN = "192.0.2.0/24"
 OWN = Site("2026", "own", str(ONE), str(HERE), LAN)
 NEIGHBOR = Site("2026", "near", str(TWO), str(NEAR), LAN)
 REMOTE = Site("2026", "far", str(THREE), str(FAR), "198.51.100.0/24")
-ALL = Plan({TWO: Peer(NEAR, False), THREE: Peer(FAR, True)}, TunnelEnd(HERE, ONE[1]), {})
+ALL = Plan({TWO: Peer(NEAR, False), THREE: Peer(FAR, True)}, TunnelEnd(HERE, ONE[1]), {}, HERE)
 
 
 def plan(*sites: Site) -> Plan:
@@ -28,7 +28,7 @@ def plan(*sites: Site) -> Plan:
 def test_neighbors_are_routed_directly_and_others_through_vxlan() -> None:
     unroutable = (Site("", "a", "10.244.4.0/24", "", None), Site("", "b", "", str(FAR), None))
     assert plan(OWN, NEIGHBOR, REMOTE, *unroutable) == ALL
-    assert plan(OWN, NEIGHBOR) == Plan({TWO: Peer(NEAR, False)}, None, {})
+    assert plan(OWN, NEIGHBOR) == Plan({TWO: Peer(NEAR, False)}, None, {}, HERE)
 
 
 def test_both_machines_choose_the_same_path() -> None:
