@@ -20,7 +20,7 @@ class Filter(NamedTuple):
     interfaces: Sequence[int]
     """Their indexes."""
     bridges: Sequence[int]
-    """Those of the interfaces that are bridges."""
+    """The indexes of the bridges among `interfaces`."""
     destinations: Sequence[IPv4Network]
 
     def checksum(self) -> int:
