@@ -17,7 +17,7 @@ XZ_MAGIC = b"\xfd7zXZ\0"
 def damage_errors() -> tuple[type[Exception], ...]:
     """Return what reading a damaged archive may raise, besides OSError."""
     isal_error = cast("type[Exception]", isal_zlib.error)  # the stub declares an instance
-    errors = [tarfile.TarError, EOFError, zlib.error, isal_error]
+    errors: list[type[Exception]] = [tarfile.TarError, EOFError, zlib.error, isal_error]
     if XZ.is_available():
         errors.append(XZ.load().LZMAError)
     if ZSTD.is_available():
@@ -35,7 +35,9 @@ def is_archive(file: IO[bytes]) -> bool:
             return tar.next() is not None
     except MissingCompression as error:
         raise ValueError(str(error)) from error
-    except (*damage_errors(), OSError):
+    except OSError:
+        return False
+    except damage_errors():
         return False
 
 

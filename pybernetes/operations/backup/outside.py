@@ -11,11 +11,12 @@ from typing import Final
 
 from pybernetes.cluster import mounts
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.contracts import ingress_ports, local_volumes, published_ports
+from pybernetes.contracts import ingress_ports, published_ports
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
+from .reclaiming import is_in_data_directory
 from .relocation import PODS, SERVICES, VOLUMES, name_of, objects
 
 PREFIXES: Final = (PODS, SERVICES, VOLUMES)
@@ -35,10 +36,7 @@ def volumes(records: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
     lines = []
     for _, volume in objects(records, VOLUMES):
         name = volume["metadata"]["name"]
-        path = volume["spec"].get("local", {}).get("path", "")
-        is_provisioned = local_volumes.NODE in volume["metadata"].get("labels", {})
-        is_in_data_directory = is_provisioned and path.endswith(f"/local-volumes/{name}")
-        if not is_in_data_directory:
+        if not is_in_data_directory(volume):
             lines.append(f"{_describe_source(volume['spec']) or 'an external volume'} (PV {name})")
     # The pods and nodes that use each source. The inner dictionary is an ordered set.
     users_by_source: defaultdict[str, dict[str, None]] = defaultdict(dict)

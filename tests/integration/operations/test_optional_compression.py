@@ -29,7 +29,8 @@ def lacking(tmp_path):
 
 
 def test_a_build_fails_only_for_an_archive_that_needs_a_missing_module(tmp_path, lacking):
-    (context := tmp_path / "app").mkdir()
+    context = tmp_path / "app"
+    context.mkdir()
     (context / "Dockerfile").write_text("FROM scratch\nADD Dockerfile p.tar /\n")
     build = (PYBERNETES, "build", "-t", "plain:dev", context)
     (context / "p.tar").write_bytes(CONTENT)
@@ -45,7 +46,8 @@ def test_a_cluster_is_saved_and_copied_with_its_images(tmp_path, lacking):
         return run(PYBERNETES, *words, env=lacking)
 
     owner = f"--owner={os.getpid()}"
-    (image_file := tmp_path / "image.tar").write_bytes(archive("app:1", CONTENT))
+    image_file = tmp_path / "image.tar"
+    image_file.write_bytes(archive("app:1", CONTENT))
     try:
         pybernetes("up", "--runtime=process", "--nodes=1", owner)
         pybernetes("load", image_file)

@@ -75,6 +75,7 @@ class History:
         self._names = (named / f"cluster-{number}" for number in count())
         self._all: list[tuple[Cluster, Model]] = []
         self._archive = self._user.home / "saved.tar"
+        self._saver: Cluster | None = None
         self._saved: Model | None = None
         self._images: list[Image] = []
 
@@ -124,6 +125,9 @@ class History:
         """Save the cluster, beside a writer if a pod runs."""
         cluster = self._cluster
         model = self._model
+        if cluster is not self._saver:  # a cluster may not replace another's archive
+            self._archive.unlink(missing_ok=True)
+            self._saver = cluster
         if writing := min(model.running, default=""):
             cluster.shell(writing, START_WRITER)
         try:
@@ -241,7 +245,9 @@ class History:
         self.down()
         volume = min(self._cluster.directory.glob("nodes/*/local-volumes/*"))
         hidden = volume.rename(self._user.home / "volume")
-        self._expect_refusal(lambda: self._cluster.run("save", self._archive), str(volume))
+        self._expect_refusal(
+            lambda: self._cluster.run("save", self._user.home / "a.tar"), str(volume)
+        )
         hidden.rename(volume)
 
     def _expect_refusal(self, command: Callable[[], object], cause: str) -> None:

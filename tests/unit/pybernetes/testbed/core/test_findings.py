@@ -112,7 +112,8 @@ def test_plans_that_showed_nothing_do_not_read_as_passed() -> None:
 
 
 def test_a_finding_about_a_secret_has_no_value_but_its_test_still_tells_them_apart() -> None:
-    right, wrong = "cmlnaHQ=", "d3Jvbmc="
+    right = "cmlnaHQ="
+    wrong = "d3Jvbmc="
     key = Key("secrets", "Secret", "ns", "a")
     expected = (f'"{right}"',)
     difference = Difference("field", key, ("data", "t"), expected, (f'"{wrong}"',), "", expected)
