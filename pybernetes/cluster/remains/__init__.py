@@ -8,6 +8,7 @@ of the cluster. Each *remain* carries a mark of its owner instead (ADR 0051):
     network      a bridge that is named after the path, and claims on address ranges
     engines      labels with the name of the bridge, whose alias names the engine
     cgroups      a name that derives from the path
+    memory       a directory in a tmpfs of the host, whose name derives from the path
 
 A *twin* is another cluster with the same path, in other namespaces. What it may be using stays.
 
@@ -48,7 +49,7 @@ def find(data_dir: Path) -> list[str]:
 def remove(data_dir: Path, *, keeps_containers: bool = False) -> None:
     """Kill, unmount and delete all of that. Raises ClusterError with what is left.
 
-    The calling process and its ancestors are spared, and no file is deleted. This may be
+    The calling process and its ancestors are spared, and no file on disk is deleted. This may be
     interrupted and repeated. With `keeps_containers`, a container engine keeps its stopped
     containers.
     """
@@ -115,15 +116,16 @@ def _resources(
     """Yield all remains but the processes, in the order for their removal."""
     if not IS_LINUX:
         return
-    from . import cgroups, engines, mounts, network
+    from . import cgroups, engines, memory, mounts, network
 
     spec = ClusterSpec(data_dir=data_dir)
     is_supervised = found.is_supervised
     has_network = not found.is_network_shared and network.has_own(spec, is_supervised=is_supervised)
     if has_network:
         yield from engines.find(spec.bridge, keeps_containers=keeps_containers)
-    if not found.has_twin:  # cgroups are not in any of the namespaces that separate a twin
+    if not found.has_twin:  # a twin may share the cgroups and /dev/shm
         yield from cgroups.find(data_dir)
+        yield from memory.find(data_dir)
     if not found.is_directory_shared:
         yield from mounts.find(data_dir)
     if has_network:

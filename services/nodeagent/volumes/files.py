@@ -1,6 +1,6 @@
 """Pod volumes on disk: creates them, bind-mounts them for containers, and removes them.
 
-- `volumes/UID/NAME`: a volume; either a plain directory or a mount point
+- `volumes/UID/NAME`: a volume; a directory, a mount point, or a symlink into the host's memory
 - `memory/UID/NAME`: a volume with secret files that the agent writes (memory.py)
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
 - `volumes/UID/..new_NAME/`: an emptyDir that is being created
@@ -32,6 +32,7 @@ from pybernetes.engine.host.owner_keeping import OwnerKeeping
 from pybernetes.engine.host.privileges import is_root
 from pybernetes.linux import mounting
 from pybernetes.linux.files import O_PATH, path_of
+from pybernetes.linux.ownership_records import EXECUTE_BITS
 from pybernetes.linux.removal import remove_tree
 from pybernetes.machinery.host_restrictions import format_needs_root
 
@@ -106,11 +107,19 @@ def _prepare_volume(
     pod_dir = directory.parent
     match content:
         case Empty():
+            if content.in_memory and not is_root():
+                directory = _link_to_host_memory(directory, owners)
             _prepare_empty_dir(directory, content, fs_group, owners)
         case Written(files=files, in_memory=in_memory):
             # A volume that an older release has written to the disk stays there.
             if in_memory and not _has_been_written(directory):
-                directory = memory.ensure_folder(_data_dir(pod_dir), pod_dir.name) / directory.name
+                directory = memory.locate_volume(
+                    _data_dir(pod_dir),
+                    uid=pod_dir.name,
+                    name=directory.name,
+                    owners=owners,
+                    needs_exec=any(file.mode & EXECUTE_BITS for file in files),
+                )
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
                 # The modes are the kubelet's; containers mount the volume read-only anyway.
@@ -279,6 +288,27 @@ def release(pod_dir: Path) -> None:
             if path.name != MESSAGES:
                 container_files.remove(path)
     memory.remove(_data_dir(pod_dir), pod_dir.name)
+
+
+def _link_to_host_memory(directory: Path, owners: OwnerKeeping) -> Path:
+    """Return where a node that cannot mount keeps a memory-backed emptyDir.
+
+    If that is in the host's memory, `directory` becomes a symlink to it. Removing the symlink
+    discards the volume.
+    """
+    if directory.is_dir() and not directory.is_symlink():  # its containers have it on disk
+        return directory
+    pod_dir = directory.parent
+    folder = memory.ensure_on_host(_data_dir(pod_dir), pod_dir.name, owners, needs_exec=True)
+    target = folder / directory.name if folder else directory
+    if directory.is_symlink() and directory.readlink() == target:
+        return target
+    directory.unlink(missing_ok=True)  # its target went with the host's last boot
+    if folder:
+        container_files.remove(target)
+        pod_dir.mkdir(exist_ok=True)
+        directory.symlink_to(target)
+    return target
 
 
 def _prepare_empty_dir(

@@ -235,7 +235,7 @@ class PodVolumes:
                     await self._mount_image(pod, volume, references)  # pins it for a new agent
 
     async def clear_memory(self, pod: Pod) -> None:
-        """Empty the memory-backed emptyDirs that a rootless node keeps on disk."""
+        """Empty the memory-backed emptyDirs of a node that cannot mount them."""
         if is_root():
             return
         for volume in pod.spec.volumes:

@@ -22,6 +22,7 @@ from ..setup.layout import depth_of, lay_out
 from .layers import link_or_copy
 from .root import ROOT_PATH, SHARED_WITH_HOST, Root
 
+PIN_NAME_BYTES = 8
 ATOMIC_VERSION_PREFIX = "/.."
 """Marks a path into one version of a ConfigMap or Secret volume.
 
@@ -135,8 +136,20 @@ class _TracedRoot:
         index = sorted(self._spec.mounts, key=lambda other: depth_of(other.target)).index(mount)
         pinned = f"{self._spec.scratch}/mount-{index}"
         if os.path.isfile(mount.source) and not os.path.exists(pinned):
-            link_or_copy(mount.source, pinned)
+            _pin(mount.source, pinned)
         return pinned if os.path.exists(pinned) else mount.source
+
+
+def _pin(source: str, pinned: str) -> None:
+    """Make `pinned` lead to a hard link to a file of a volume."""
+    volume, _, _ = source.partition(ATOMIC_VERSION_PREFIX)
+    if os.stat(volume).st_dev == os.stat(os.path.dirname(pinned)).st_dev:
+        link_or_copy(source, pinned)
+        return
+    # A copy would put a Secret on disk, so the link is made beside its volume.
+    beside = f"{os.path.dirname(volume)}/..pinned-{os.urandom(PIN_NAME_BYTES).hex()}"
+    link_or_copy(source, beside)
+    os.symlink(beside, pinned)
 
 
 def _mount_shared_memory(root: Root, spec: Spec) -> None:
