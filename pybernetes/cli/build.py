@@ -277,11 +277,14 @@ def archive_path(arguments: argparse.Namespace) -> Path | None:
 
 
 def _is_image_archive(file: IO[bytes]) -> bool:
-    """Return whether a file is in the OCI layout, or from `docker save` before Docker 25."""
+    """Return whether a file has the format of `docker save`, as ours does, or the OCI layout."""
     import tarfile
 
-    with suppress(tarfile.TarError), tarfile.open(fileobj=file, mode="r:") as tar:
-        return not {"oci-layout", "repositories"}.isdisjoint(tar.getnames())
+    with suppress(tarfile.TarError, KeyError), tarfile.open(fileobj=file, mode="r:") as tar:
+        if "oci-layout" in tar.getnames():
+            return True
+        manifest = tar.extractfile("manifest.json")  # a saved cluster has one too
+        return manifest is not None and b'"Layers"' in manifest.read(FILE_BYTES_MAX)
     return False
 
 

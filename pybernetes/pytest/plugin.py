@@ -10,8 +10,7 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Callable, Generator, Iterator
-from functools import partial
+from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -32,9 +31,8 @@ PREFIX_LENGTH_MAX = 40
 # State that the hooks share: of a test, and then of the session.
 _PYB = pytest.StashKey["Pyb"]()
 """The value of the `pyb` fixture. A `Pyb` stands for one namespace of a cluster."""
-_REDACT = pytest.StashKey[Callable[[pytest.TestReport], None]]()
-"""For a failed test: hides the values of Secrets in one of its reports."""
-_HAS_FAILED = pytest.StashKey[bool]()
+_FAILED_PYB = pytest.StashKey["Pyb"]()
+"""The same, for a test that has failed. It outlasts the fixture."""
 _KEPT_KUBECONFIGS = pytest.StashKey[list[str]]()
 """The kubeconfigs of the clusters that stay up."""
 _SUMMARY = pytest.StashKey["Summary"]()
@@ -238,7 +236,7 @@ def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
     if choice.is_dedicated:
         namespace.cluster.close()
     else:
-        has_failed = request.node.stash.get(_HAS_FAILED, False)
+        has_failed = _FAILED_PYB in request.node.stash
         namespace.close(keep_objects=has_failed and request.config.getoption("--pyb-keep"))
 
 
@@ -331,17 +329,19 @@ def pytest_runtest_makereport(
     if namespace is not None and report.failed and call.when != "teardown":
         from . import evidence
 
-        item.stash[_HAS_FAILED] = True
+        item.stash[_FAILED_PYB] = namespace
         configured = item.config.getoption("--pyb-failures")
         parent = Path(configured) if configured else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
         failure = str(call.excinfo and call.excinfo.value)
         summary = evidence.save(namespace, directory, failure)
-        item.stash[_REDACT] = partial(evidence.redact_report, namespace)
-        item.stash[_REDACT](report)
+        evidence.redact_report(namespace, report)
         report.sections.append(("pybernetes", summary))
-    elif redact := item.stash.get(_REDACT, None):
-        redact(report)  # the teardown's report repeats the captured output
+    elif _FAILED_PYB in item.stash:
+        from . import evidence
+
+        # The teardown's report repeats the captured output.
+        evidence.redact_report(item.stash[_FAILED_PYB], report)
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

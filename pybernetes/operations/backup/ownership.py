@@ -28,8 +28,8 @@ It is not backed up, so a restored copy of a cluster never deletes the original'
 ID_BYTES = 6
 _CA_KEY = "pki/ca.key"
 _KINDS = {
-    archive.FORMAT: "a backup from `pybernetes backup`",
-    archive.FORMAT_WITH_PARTS: "a saved cluster from `pybernetes save`",
+    archive.FORMAT: "a backup",
+    archive.FORMAT_WITH_PARTS: "a saved cluster",
 }
 _GENERATED_NAME = re.compile(rf"pybernetes-.*\d{{8}}T\d{{6}}Z{re.escape(SUFFIX)}")
 

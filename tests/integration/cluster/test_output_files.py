@@ -4,6 +4,7 @@ import pytest
 
 from pybernetes.cli.main import main
 from pybernetes.services.store.backup import snapshot_cli
+from tests.support.image_layers import Entry, archive, layer
 from tests.support.local_cluster import PYBERNETES, run
 
 NOTES = "my notes\n"
@@ -35,6 +36,7 @@ def test_another_file_is_kept(project, capsys, program, words):
 
 
 def test_a_build_replaces_its_earlier_outputs(project):
+    (project / "image.tar").write_bytes(archive("old:1", layer(Entry("a"))))
     ids = []
     for number in range(2):
         (project / "Dockerfile").write_text(f"FROM scratch\nENV BUILD={number}\n")
