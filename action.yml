@@ -50,11 +50,6 @@ runs:
         source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
         allow_user_namespaces
         load_containers_profile
-    - name: Load br_netfilter
-      shell: bash
-      run: |
-        source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
-        load_br_netfilter
     - name: Create the cluster
       shell: bash
       env:

@@ -147,7 +147,6 @@ install_once
 echo "$home/bin" >>"$GITHUB_PATH"
 install_kind
 install_kubectl
-load_br_netfilter
 echo "cluster=$INPUT_CLUSTER_NAME" >>"$GITHUB_STATE"
 [ "$INPUT_REGISTRY" = false ] || name_registry
 if [ "$INPUT_INSTALL_ONLY" = false ]; then

@@ -69,16 +69,6 @@ print(namespace_restriction() == APPARMOR)')
     fi
 }
 
-# Without it, NetworkPolicies do not separate pods.
-load_br_netfilter() {
-    [ ! -d /proc/sys/net/bridge ] || return 0
-    if sudo -n modprobe br_netfilter; then
-        echo "Used sudo to load the kernel module br_netfilter."
-    else
-        echo "::warning::NetworkPolicies are not enforced. Fix: sudo modprobe br_netfilter"
-    fi
-}
-
 # Arguments: NAME=DEFAULT of each input that has no effect on a copy.
 refuse_with_from() {
     [ -n "${INPUT_FROM:-}" ] || return 0
