@@ -57,21 +57,35 @@ def ignores_stop_signal(container: Container) -> bool:
     """Return whether the kernel would drop a container's stop signal, as it does for `sleep`.
 
     The first process of a PID namespace gets only the signals that it catches, blocks or waits for.
+    The tracer follows the same rule.
     """
     started = container.started()
     if started is None:
         return False
-    status = read_status(started.pid)
+    spec = container.spec()
+    pid = _first_tracee(started.pid) if spec.mode.is_traced else started.pid
+    if pid is None:
+        return False
+    status = read_status(pid)
     if "NSpid" not in status:  # the process has exited, or the kernel does not say
         return False
     innermost_pid = status["NSpid"].split()[-1]
-    if innermost_pid != "1":
+    if innermost_pid != "1" and not spec.mode.is_traced:
         return False
     if status["Threads"] != "1":  # another thread may wait for the signal
         return False
-    if _catches_or_blocks(status, number_of(container.spec().stop_signal)):
+    if _catches_or_blocks(status, number_of(spec.stop_signal)):
         return False
-    return not _may_wait_for_signals(started.pid)
+    return not _may_wait_for_signals(pid)
+
+
+def _first_tracee(tracer_pid: int) -> int | None:
+    """Return the first process of a traced container: the oldest child that its tracer traces."""
+    children = read_proc_file(tracer_pid, f"task/{tracer_pid}/children") or ""
+    for pid in map(int, children.split()):
+        if read_status(pid).get("TracerPid") == str(tracer_pid):
+            return pid
+    return None
 
 
 def _catches_or_blocks(status: dict[str, str], signal_number: int) -> bool:

@@ -17,7 +17,7 @@ from tests.support.unprivileged import IMITATED
 
 pytestmark = pytest.mark.needs("root", "libseccomp", "landlock")
 
-WAIT = "echo $$; exec sleep 1000"
+WAIT = "trap 'exit 143' TERM; echo $$; sleep 1000 & wait"
 
 
 async def reach(bench: Bench, pid: int | str) -> list[str]:

@@ -5,7 +5,7 @@
     the return of a changed call     restores the registers (`states.py`)
     a fork or a clone                gives the child what it inherits
     an exec                          starts the thread afresh, with the program's credentials
-    a signal                         delivers the signal
+    a signal                         delivers the signal, unless PID 1 would not get it
 
 An argument of a `Rewrite` may name one of the tracer's descriptors by its link in /proc. Such a
 *lent* descriptor is closed when the call ends.
@@ -42,6 +42,15 @@ PROT_READ_WRITE = 0x3
 MAP_PRIVATE_ANONYMOUS = 0x22
 BUFFER_BYTES_MIN = 16 << 10
 """Enough for two paths. The stack will not do as a buffer: a goroutine's has no room."""
+STOP_REQUESTS = (
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGTERM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+)
+"""The signals that other processes send, and that end a process without a handler."""
 
 Handlers = Mapping[int, Handler]
 """The handler of each traced system call, by the call's number."""
@@ -50,8 +59,10 @@ Handlers = Mapping[int, Handler]
 class StopLoop:
     """Serves the threads of one container, or of one command that has entered it."""
 
-    def __init__(self, child_pid: int, handlers: Handlers) -> None:
+    def __init__(self, child_pid: int, handlers: Handlers, *, is_first_process: bool) -> None:
+        """`is_first_process` says whether the child would be PID 1 in a container."""
         self._child_pid = child_pid
+        self._first_pid = child_pid if is_first_process else None
         self._handlers = handlers
         first_thread = Thread(child_pid)
         self._threads = first_thread.all_threads
@@ -131,12 +142,22 @@ class StopLoop:
         elif ptrace_event == ptrace.EVENT_STOP and stop_signal != signal.SIGTRAP:
             ptrace.request(ptrace.LISTEN, thread.tid)  # job control: stay stopped until SIGCONT
             return
-        elif not ptrace_event and not self._is_outdated_freeze(thread, stop_signal):
+        elif not ptrace_event and not self._drops(thread, stop_signal):
             signal_to_deliver = stop_signal
         # A thread is RUNNING unless its call was changed. SYSCALL stops it again at that call's
         # entry or return.
         resume_request = ptrace.CONT if thread.state is State.RUNNING else ptrace.SYSCALL
         ptrace.request(resume_request, thread.tid, 0, signal_to_deliver)
+
+    def _drops(self, thread: Thread, stop_signal: int) -> bool:
+        """Return whether a signal must not be delivered.
+
+        The kernel gives PID 1 only the signals that it has a handler for. A signal that a thread
+        waits for, as with sigtimedwait, causes no stop.
+        """
+        if thread.pid == self._first_pid and stop_signal in STOP_REQUESTS:
+            return not _has_handler(thread.tid, stop_signal)
+        return self._is_outdated_freeze(thread, stop_signal)
 
     def _is_outdated_freeze(self, thread: Thread, stop_signal: int) -> bool:
         """Return whether a signal is the SIGSTOP with which `pybernetes save` froze the container.
@@ -247,12 +268,23 @@ def _allocate_buffer_first(thread: Thread, *, size: int) -> None:
     thread.on_return = keep_buffer
 
 
-def _is_adopted_process(tid: int) -> bool:
-    """Return whether a thread leads a process whose parent is now the tracer."""
+def _read_status(tid: int) -> Mapping[str, str]:
+    """Return the fields of a thread's status; none if the thread has exited."""
     try:
         with open(f"/proc/{tid}/status", "rb") as file:
-            status = parse_status(os.fsdecode(file.read()))
+            return parse_status(os.fsdecode(file.read()))
     except FileNotFoundError, ProcessLookupError:
-        return False
+        return {}
+
+
+def _has_handler(tid: int, signal_number: int) -> bool:
+    """Return whether a thread catches a signal; True if the kernel does not say, as gVisor's."""
+    caught_mask = _read_status(tid).get("SigCgt")
+    return caught_mask is None or bool(int(caught_mask, 16) & 1 << (signal_number - 1))
+
+
+def _is_adopted_process(tid: int) -> bool:
+    """Return whether a thread leads a process whose parent is now the tracer."""
+    status = _read_status(tid)
     is_leader = status.get("Tgid") == str(tid)
     return is_leader and status.get("PPid") == str(os.getpid())

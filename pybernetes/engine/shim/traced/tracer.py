@@ -137,7 +137,7 @@ def _run_tracer(child_pid: int, handlers: Handlers, container_tracer_pid: int | 
     A command's tracer reports that code to the relay. It then stays until the command's background
     processes or the container have exited.
     """
-    loop = StopLoop(child_pid, handlers)
+    loop = StopLoop(child_pid, handlers, is_first_process=not container_tracer_pid)
     _forward_signals(child_pid)
     prctl.adopt_orphans()
     _close_inherited_descriptors()
