@@ -1,6 +1,6 @@
 """The nftables table that keeps the host from routing between its other networks.
 
-`network/host_settings.py` explains when it exists.
+`firewall/host_settings.py` explains when it exists.
 """
 
 import struct

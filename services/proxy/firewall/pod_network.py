@@ -2,7 +2,7 @@
 
 There are three nftables tables of our own, which `core.firewall` builds: one isolates the cluster
 from other machines, one does NAT, and one refuses the ports that no Service has. In addition,
-`host_firewall` adds the openings, and `network/host_settings.py` turns forwarding on.
+`host_firewall` adds the openings, and `host_settings` turns forwarding on.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -25,8 +25,8 @@ from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FI
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
 from ..core import firewall as own_tables
 from ..core import nft, openings
-from ..network.host_settings import HostSettings
 from .host_firewall import HostFirewall, modprobe
+from .host_settings import HostSettings
 from .nftables import NO_NFTABLES_ERRNOS, Nftables, wait_for_foreign_change
 
 CHECK_S: Final = 30.0

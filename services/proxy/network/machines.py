@@ -21,6 +21,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.linux.netlink import Netlink, NextHop
+from pybernetes.linux.netlink_events import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 from pybernetes.logs import get_logger
 
 from ..config import Config
@@ -28,11 +29,10 @@ from ..core import firewall
 from ..core.machines import Peer, Plan, Site, plan_routes, site_of
 from ..core.nodes import NOT_SIMULATED
 from ..firewall.client_addresses import ClientAddresses
+from ..firewall.interfaces import list_interfaces
 from ..firewall.nftables import Nftables
 from ..firewall.pod_network import Firewall
-from .interfaces import list_interfaces
 from .relays import API_SERVERS, GatewayRelay
-from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 
 RETRY_S: Final = 5.0
 RESYNC_S: Final = 30.0

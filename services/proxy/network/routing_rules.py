@@ -10,24 +10,20 @@ two rules ahead of it:
 The first keeps the host's own addresses on the bridge local. The kernel's rule for the local table
 may come after ours, because some hosts move it, as WSL 2 does for mirrored networking.
 
-This module also restores the rules of `port_rules`, if another program deletes them. The RTMGRP_*
-constants are those of Linux's netlink headers.
+This module also restores the rules of `port_rules`, if another program deletes them.
 """
 
 import asyncio
-import errno
-import socket
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
 from pybernetes.linux import fib_rules, netlink
 from pybernetes.linux.fib_rules import FRA_DST, FRA_PRIORITY, FRA_PROTOCOL, FRA_TABLE
 from pybernetes.linux.netlink import Netlink
+from pybernetes.linux.netlink_events import RTMGRP_IPV4_RULE, watching
 from pybernetes.linux.netlink_messages import (
     CREATE_EXCLUSIVE,
-    RESPONSE_BYTES_MAX,
     attribute,
     number_attribute,
     number_in,
@@ -37,9 +33,6 @@ from pybernetes.logs import get_logger
 from . import port_rules
 from .port_rules import PortRules
 
-RTMGRP_IPV4_IFADDR = 0x10
-RTMGRP_IPV4_ROUTE = 0x40
-RTMGRP_IPV4_RULE = 0x80
 PRIORITY_MAIN: Final = 32_766
 PAUSE_S: Final = 0.1
 """The pause between syncs, to batch changes."""
@@ -52,29 +45,6 @@ class _PodRule(NamedTuple):
 
     priority: int
     table: int
-
-
-@contextmanager
-def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
-    """Call `on_change` for each notification of some RTMGRP_* groups."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK) as events:
-        events.bind((0, groups))
-
-        def notified() -> None:
-            try:
-                events.recv(RESPONSE_BYTES_MAX)
-            except OSError as error:
-                # ENOBUFS: notifications were lost. EAGAIN: none is queued.
-                if error.errno not in (errno.ENOBUFS, errno.EAGAIN):
-                    raise
-            on_change()
-
-        loop = asyncio.get_running_loop()
-        loop.add_reader(events, notified)
-        try:
-            yield
-        finally:
-            loop.remove_reader(events)
 
 
 async def maintain(pods: IPv4Network, rules_by_port: PortRules) -> None:

@@ -19,17 +19,15 @@ from typing import Final
 
 from pybernetes.linux import close_wait
 from pybernetes.linux.netlink import NO_OWNER, Netlink
+from pybernetes.linux.netlink_events import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_NETCONF, watching
 from pybernetes.logs import get_logger
 
 from ..core import forwarding
-from ..firewall.nftables import Nftables
 from .interfaces import Interface, list_interfaces
-from .routing_rules import RTMGRP_IPV4_IFADDR, watching
+from .nftables import Nftables
 from .setting_records import Kind, Record, Records, locked
 
 IP_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
-RTMGRP_IPV4_NETCONF: Final = 1 << 23
-"""The netlink group for changes of `forwarding`, on one interface or on all."""
 CHECK_S: Final = 30.0
 """The interval for retries, and for polling the settings that send no notifications."""
 PAUSE_S: Final = 0.02
@@ -119,7 +117,7 @@ class HostSettings:
         limited = [
             interface for interface in changed if not interface.belongs_to_cluster(pod_networks)
         ]
-        # A worker forwards some addresses of its local load balancer range; see `relays.py`.
+        # A worker forwards some addresses of its load balancer range; see `network/relays.py`.
         local_ranges = [network for network, owner in kernel.local_networks() if owner != NO_OWNER]
         desired = forwarding.Filter(
             interfaces=[interface.number for interface in limited],

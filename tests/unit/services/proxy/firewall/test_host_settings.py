@@ -10,8 +10,8 @@ import pytest
 
 from pybernetes.linux.netlink import Netlink
 from pybernetes.services.proxy.core import firewall
+from pybernetes.services.proxy.firewall.host_settings import IP_FORWARD, HostSettings
 from pybernetes.services.proxy.firewall.nftables import Nftables
-from pybernetes.services.proxy.network.host_settings import IP_FORWARD, HostSettings
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 from tests.support.routed_host import RoutedHost
