@@ -19,7 +19,7 @@ def test_the_advised_commands_lift_each_restriction_through_sudo(vm):
         ulimit -n 1024
         problems | tee found; eval "$(jq -r '.[].fix' found)"; problems""").splitlines()
     names = {each["name"] for each in json.loads(before)}
-    assert names == {"namespaces", "user-ids", "policies", "open-files", "inotify"}
+    assert names == {"namespaces", "user-ids", "open-files", "inotify"}
     assert json.loads(after) == []
 
 

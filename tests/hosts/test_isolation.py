@@ -5,6 +5,7 @@ import shlex
 import yaml
 
 from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
+from pybernetes.operations.doctor.limits import NO_ISOLATION
 from tests.support.paths import ROOT
 
 from .scripts import ALLOW_SUDO, LOAD, UP, start
@@ -90,7 +91,8 @@ def test_limits_are_enforced_in_a_privileged_container(vm):
         set -e; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
         for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
         {UP} --runtime process; {LOAD}
-        {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
+        {start("hog", f"{LIMITS}; {HOG}", f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
+        kubectl logs hog | grep -x {64 << 20}  # or the node might have measured the memory
         cat /sys/fs/cgroup/cgroup.type"""
     output = vm.root(f"""
         export -f eventually
@@ -110,7 +112,7 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
     output = on_ubuntu(
         vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
     )
-    assert "pods have no isolation" in output
+    assert NO_ISOLATION in output
     assert f"because {APPARMOR.cause}. Fix: printf " in output
     assert "The new pod has the same volume, with every entry" in output
     pod = start("web", "sleep 9999")
@@ -141,7 +143,7 @@ def test_the_printed_profile_isolates_pods_and_survives_a_reboot(vm):
     vm.user("pybernetes down --purge")
     vm.root(f"apparmor_parser --remove <<<{shlex.quote(f'profile {script} {{}}')}")  # the action's
     note = on_ubuntu(vm, UP).partition(f"{APPARMOR.cause}. Fix: ")[2]
-    assert "no isolation" not in on_ubuntu(vm, note.splitlines()[0])
+    assert NO_ISOLATION not in on_ubuntu(vm, note.splitlines()[0])
     vm.user("pybernetes down --purge")
     vm.reboot()
     vm.root(load_ubuntu)

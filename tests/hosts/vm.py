@@ -13,8 +13,13 @@ from .image import CACHE
 
 TIMEOUT_S = 1200
 """The timeout of one command. The emulated CPU is about twenty times slower than the host's."""
-KERNEL_ARGUMENTS = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off norandmaps"
-"""With `norandmaps`, programs keep their addresses, so that qemu reuses their translated code."""
+KERNEL_ARGUMENTS = (
+    "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off"
+    " norandmaps"  # programs keep their addresses, so that qemu reuses their translated code
+    # While the kernel patches its code, as at boot, qemu's other CPU can run a stale translation.
+    # The kernel then panics. It reboots at once, instead of hanging until the timeout.
+    " panic=-1"
+)
 PRELUDE = """
 set -eo pipefail
 trap 'echo "line $LINENO failed: $BASH_COMMAND"' ERR
