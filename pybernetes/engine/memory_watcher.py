@@ -68,14 +68,15 @@ class MemoryWatcher:
     def _watch_below(self, directory: Path, *, only_limited: bool) -> None:
         for pid, path in shims(directory, RUN, ENTER):
             spec = Container(path).spec()
-            if requests.is_limited(spec) if only_limited else spec.memory_limits:
-                requests.send(
-                    str(self.socket_path),
-                    requests.WATCH,
-                    directory=str(path),
-                    shims=[pid],
-                    has_descendants=True,
-                )
+            if not spec.memory_limits or (only_limited and not requests.is_limited(spec)):
+                continue
+            requests.send(
+                str(self.socket_path),
+                requests.WATCH,
+                directory=str(path),
+                shims=[pid],
+                has_descendants=True,
+            )
 
     def close(self) -> None:
         """Disconnect. The watcher stays for as long as it watches a container."""

@@ -86,7 +86,7 @@ for _ in range(10):
     kept.append(mmap.mmap(-1, 10 << 20, flags=mmap.MAP_PRIVATE))
     kept[-1][::4096] = b'x' * 2560
     kept[-1].madvise(8)  # MADV_FREE
-    time.sleep(0.05)
+time.sleep(3)  # only a sample can show that pages are freed lazily
 """
 CHURN = "for _ in range(20): len(b'x' * (34 << 20))"
 

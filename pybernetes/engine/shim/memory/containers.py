@@ -59,7 +59,8 @@ class Container:
         self.is_killed = False
         self.peak_bytes = 0
         """The highest peak that was inferred since the last `enforce`."""
-        self.lazily_freed_bytes = 0
+        self.frees_lazily = False
+        """Whether it has used MADV_FREE, after which a peak may have been reclaimable."""
         self._ceiling_bytes = 0
         """The last exact charge, plus all that can have been added since."""
         self._largest = Largest()
@@ -147,7 +148,7 @@ class Container:
             ]
         exact = _total(charges)
         self._ceiling_bytes = exact.anonymous + exact.shared
-        self.lazily_freed_bytes = exact.lazily_freed
+        self.frees_lazily |= exact.lazily_freed > 0
         return exact
 
     def kill(self) -> None:
@@ -169,10 +170,9 @@ def enforce(limit: Limit, containers: Collection[Container]) -> None:
     limit_bytes = limit.size_bytes
     alive = [container for container in containers if not container.is_killed]
     for container in alive:
-        if container.peak_bytes - container.lazily_freed_bytes > limit_bytes:
-            known_bytes = container.lazily_freed_bytes
-            lazily_freed_bytes = max(known_bytes, container.measure().lazily_freed)
-            if container.peak_bytes - lazily_freed_bytes > limit_bytes:
+        if container.peak_bytes > limit_bytes and not container.frees_lazily:
+            container.measure()  # which may show that it does
+            if not container.frees_lazily:
                 container.kill()
                 return
     volume_bytes = sum(map(readings.used_bytes, limit.volumes))

@@ -108,14 +108,15 @@ def prepare_process(spec: Spec, *, is_first: bool) -> int | None:
 
     Peaks are inferred from page faults, so each fault must stand for one page.
     """
-    path = f"{directory_of(spec)}/{INHERITED_FILE}"
-    # Landlock may keep a command from reading the limits.
-    has_started_limited = is_limited(spec) if is_first else os.path.exists(path)
-    if not has_started_limited:
+    if not spec.memory_limits:
         return None
-    with suppress(OSError):  # gVisor has no such setting
-        prctl.prctl(PR_SET_THP_DISABLE)
-    return os.open(path, os.O_WRONLY | os.O_CREAT, 0o600) if is_first else None
+    # gVisor lacks the setting. Landlock hides the limits from a command, which inherits it.
+    with suppress(OSError):
+        if is_limited(spec):
+            prctl.prctl(PR_SET_THP_DISABLE)
+    if not is_first:
+        return None
+    return os.open(f"{directory_of(spec)}/{INHERITED_FILE}", os.O_WRONLY | os.O_CREAT, 0o600)
 
 
 def record_inherited(descriptor: int | None) -> None:
@@ -126,7 +127,7 @@ def record_inherited(descriptor: int | None) -> None:
 
 
 def read_inherited(directory: str) -> Totals | None:
-    """Return what `record_inherited` wrote; None if the container started without a limit."""
+    """Return what `record_inherited` wrote; None if the program has not started."""
     try:
         with open(f"{directory}/{INHERITED_FILE}") as file:
             peak_bytes, faults = map(int, file.read().split())

@@ -1,8 +1,8 @@
 """The watcher's loop: it samples the processes that have run, and answers requests.
 
 A *round* finds new processes, samples those that have used CPU time, and enforces the limits of
-their containers. Memory grows only while a process runs, so an idle process costs one clock reading
-a round. Rounds are postponed whenever the watcher has used up its share of a CPU.
+their containers. Only a running process can grow or fork, so an idle one costs one clock reading a
+round. Rounds are postponed whenever the watcher has used up its share of a CPU.
 """
 
 import gc
@@ -11,8 +11,8 @@ import os
 import select
 import socket
 import time
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from ...spec import Spec
@@ -22,7 +22,7 @@ from .arrivals import Arrivals
 from .containers import Container, Process
 from .requests import REQUEST_BYTES_MAX, Limit, Totals
 
-ROUND_INTERVAL_S = 0.025
+ROUND_INTERVAL_S = 0.04
 BUSY_ROUND_INTERVAL_S = 0.004
 """The interval while a process is new or grows fast."""
 FAST_GROWTH_BYTES = 1 << 20
@@ -30,9 +30,15 @@ SAMPLE_CPU_NS = 1_000_000
 """A process is sampled after this much CPU time, in which it can fill a few megabytes."""
 FULL_ROUND_INTERVAL_S = 2.0
 """A full round lists /proc, and samples each process that has run at all."""
-CPU_SHARE_MAX = 0.015
+CPU_SHARE_PER_CONTAINER = 0.0003
+"""The share of a CPU that the watcher may use: 1.5 % for 50 containers."""
+CPU_SHARE_MIN = 0.0075
 CPU_RESERVE_S = 0.1
 """How much unused CPU time the watcher may save up for bursts."""
+CPU_PER_START_S = 0.05
+"""What each new container adds to the reserve, since programs change most when they start."""
+PAUSE_S_MAX = 1.0
+"""The longest time between two rounds, however costly the last one was."""
 BACKLOG = 1024
 
 
@@ -53,16 +59,20 @@ def serve(socket_path: str, client: socket.socket) -> None:
     poll.register(client, select.POLLIN)
     has_client = True
     pace = Pace()
-    while has_client or watcher.has_containers:
-        events = poll.poll(pace.wait_ms() if watcher.has_containers else None)
+    while has_client or watcher.container_count:
+        events = poll.poll(pace.wait_ms() if watcher.container_count else None)
         for descriptor, _ in events:
             if descriptor == listener.fileno():
-                _answer(listener, watcher)
+                with pace.not_counted():
+                    _answer(listener, watcher)
             else:  # the client sends nothing, so it has exited
                 poll.unregister(client)
                 has_client = False
         if not pace.wait_ms():
-            pace.plan_round(is_busy=watcher.run_round())
+            with pace.not_counted():
+                watcher.catch_up()
+            is_busy = watcher.run_round()
+            pace.plan_round(is_busy=is_busy, container_count=watcher.container_count)
     with suppress(FileNotFoundError):
         os.unlink(socket_path)
 
@@ -89,19 +99,32 @@ class Pace:
         self._planned_at_s = time.monotonic()
         self._cpu_s = time.process_time()
         self._round_at_s = self._planned_at_s
+        self._container_count = 0
 
     def wait_ms(self) -> float:
         return max(0.0, self._round_at_s - time.monotonic()) * 1000
 
-    def plan_round(self, *, is_busy: bool) -> None:
+    @contextmanager
+    def not_counted(self) -> Iterator[None]:
+        """Leave out the work for a request, so that a start or a resize causes no blind pause."""
+        started_cpu_s = time.process_time()
+        yield
+        self._cpu_s += time.process_time() - started_cpu_s
+
+    def plan_round(self, *, is_busy: bool, container_count: int) -> None:
+        cpu_share = max(CPU_SHARE_MIN, container_count * CPU_SHARE_PER_CONTAINER)
         now_s = time.monotonic()
         cpu_s = time.process_time()
-        earned_s = (now_s - self._planned_at_s) * CPU_SHARE_MAX
+        earned_s = (now_s - self._planned_at_s) * cpu_share
+        earned_s += max(0, container_count - self._container_count) * CPU_PER_START_S
+        self._container_count = container_count
         self._reserve_s = min(CPU_RESERVE_S, self._reserve_s + earned_s) - (cpu_s - self._cpu_s)
+        self._reserve_s = max(self._reserve_s, -PAUSE_S_MAX * cpu_share)
         self._planned_at_s = now_s
         self._cpu_s = cpu_s
-        interval_s = BUSY_ROUND_INTERVAL_S if is_busy else ROUND_INTERVAL_S
-        self._round_at_s = now_s + max(interval_s, -self._reserve_s / CPU_SHARE_MAX)
+        may_hurry = self._reserve_s > CPU_RESERVE_S / 2  # the rest keeps the usual rounds on time
+        interval_s = BUSY_ROUND_INTERVAL_S if is_busy and may_hurry else ROUND_INTERVAL_S
+        self._round_at_s = now_s + max(interval_s, -self._reserve_s / cpu_share)
 
 
 class Watcher:
@@ -111,6 +134,8 @@ class Watcher:
         self._containers: dict[str, Container] = {}
         """By directory."""
         self._processes: dict[int, Process] = {}
+        self._cpu_ns_by_pid: dict[int, int | None] = {}
+        """The clock of each process in the latest round; None if it has been reaped."""
         self._limits: dict[str, Limit] = {}
         """By path."""
         self._sharers: dict[str, list[Container]] = {}
@@ -120,8 +145,8 @@ class Watcher:
         self._full_round_at_s = 0.0
 
     @property
-    def has_containers(self) -> bool:
-        return bool(self._containers)
+    def container_count(self) -> int:
+        return len(self._containers)
 
     def perform(self, request: dict[str, Any]) -> int:
         """Carry out a request of `requests.py`, and return the response."""
@@ -130,11 +155,13 @@ class Watcher:
                 self._watch(request["directory"], request["shims"])
                 self._has_unlisted_shims |= request.get("has_descendants", False)
             case requests.EXITED if container := self._containers.get(request["directory"]):
-                self._sample(container.processes.values(), cpu_ns_min=1)
+                cpu_ns_by_pid = {pid: readings.cpu_ns(pid) for pid in container.processes}
+                self._sample(cpu_ns_by_pid, cpu_ns_min=1)
                 container.add_exit(Totals(*request["totals"]), is_first=request["is_first"])
                 self._enforce([container])
                 return container.is_killed
             case requests.USAGE:
+                self.catch_up()
                 self.run_round()
                 path = request["limit"]
                 return containers.usage(requests.read_limit(path), self._sharers.get(path, ()))
@@ -159,21 +186,33 @@ class Watcher:
         for pid in shim_pids:
             if pid not in self._processes:
                 self._add(pid, container, is_new=False)
+        self._cpu_ns_by_pid = {}  # so that the next round is not skipped
 
     def run_round(self) -> bool:
         """Run one round; return whether a process is new or grows fast."""
-        cpu_ns_min = SAMPLE_CPU_NS
-        added = self._adopt(self._arrivals.recent(), is_new=True)
-        if self._has_unlisted_shims:
-            self._arrivals.forget_listing()
-        if self._has_unlisted_shims or time.monotonic() >= self._full_round_at_s:
-            added += self._adopt(self._arrivals.listed(), is_new=not self._has_unlisted_shims)
-            self._has_unlisted_shims = False
+        is_full = time.monotonic() >= self._full_round_at_s
+        recent_pids = self._arrivals.recent()
+        previous_cpu_ns = self._cpu_ns_by_pid
+        self._cpu_ns_by_pid = {pid: readings.cpu_ns(pid) for pid in self._processes}
+        if self._cpu_ns_by_pid == previous_cpu_ns and not is_full:
+            return False  # none has run, so none has forked either
+        added = self._adopt(recent_pids, is_new=True)
+        if is_full:
+            added += self._adopt(self._arrivals.listed(), is_new=True)
             self._full_round_at_s = time.monotonic() + FULL_ROUND_INTERVAL_S
-            cpu_ns_min = 1
-        growth_by_container = self._sample(self._processes.values(), cpu_ns_min=cpu_ns_min)
+        cpu_ns_min = 1 if is_full else SAMPLE_CPU_NS
+        growth_by_container = self._sample(self._cpu_ns_by_pid, cpu_ns_min=cpu_ns_min)
         self._enforce(growth_by_container)
         return bool(added) or max(growth_by_container.values(), default=0) >= FAST_GROWTH_BYTES
+
+    def catch_up(self) -> None:
+        """Add the processes of containers that already ran when they were first watched."""
+        if not self._has_unlisted_shims:
+            return
+        self._has_unlisted_shims = False
+        self._arrivals.forget_listing()
+        self._adopt(self._arrivals.listed(), is_new=False)
+        self._cpu_ns_by_pid = {}  # so that the next round is not skipped
 
     def _adopt(self, pids: Iterable[int], *, is_new: bool) -> int:
         """Add those of the processes that belong to a container; return their number."""
@@ -211,14 +250,17 @@ class Watcher:
         process = Process(pid, container, is_new=is_new)
         container.processes[pid] = process
         self._processes[pid] = process
+        self._cpu_ns_by_pid[pid] = readings.cpu_ns(pid)
         return process
 
-    def _sample(self, processes: Iterable[Process], *, cpu_ns_min: int) -> dict[Container, int]:
+    def _sample(
+        self, cpu_ns_by_pid: Mapping[int, int | None], *, cpu_ns_min: int
+    ) -> dict[Container, int]:
         """Sample the processes that have run; return how much each one's container has grown."""
         due = []
         reaped = []
-        for process in processes:  # this loop is most of the cost of idle containers
-            cpu_ns = readings.cpu_ns(process.pid)
+        for pid, cpu_ns in cpu_ns_by_pid.items():
+            process = self._processes[pid]
             if cpu_ns is None:
                 reaped.append(process)
             elif cpu_ns != process.cpu_ns and process.is_due(cpu_ns, cpu_ns_min):

@@ -16,6 +16,7 @@ until the container exits. So the shim waits for a relay, which exits as soon as
 import _thread
 import gc
 import os
+import resource
 import select
 import signal
 import sys
@@ -26,9 +27,10 @@ from typing import NoReturn
 from pybernetes.linux import capabilities, namespaces, prctl, seccomp_bpf
 from pybernetes.linux.pids import exit_descriptor
 
-from ...spec import Spec, StartError
+from ...spec import TRACED, Spec, StartError
 from .. import exit_codes
 from ..descriptors import STANDARD_STREAMS
+from ..memory import requests as memory
 from . import ptrace
 from .call_filter import compile_filter
 from .calls.table import handlers_by_number
@@ -62,7 +64,7 @@ def is_allowed() -> bool:
 
     def try_tracing() -> None:
         sys.excepthook = lambda *_: None  # in this fork, a tracer's failure is a result, not a bug
-        _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID})
+        _become_tracee({CPU.numbers["getuid"]: lambda _: PROBE_UID}, Spec(TRACED))
         os._exit(0 if os.getuid() == PROBE_UID else FAILURE_EXIT_CODE)
 
     return MACHINE in PROCESSORS and namespaces.succeeds(try_tracing)
@@ -81,13 +83,15 @@ def enter(spec: Spec, container_pid: int, on_confined: Callable[[], None] = lamb
     if root.is_container_start:
         confine(root, spec)
         on_confined()
-        _become_tracee(handlers)
+        _become_tracee(handlers, spec)
     else:
-        _become_tracee(handlers, container_tracer_pid=container_pid)
+        _become_tracee(handlers, spec, container_tracer_pid=container_pid)
     os.setsid()
 
 
-def _become_tracee(handlers: Handlers, *, container_tracer_pid: int | None = None) -> None:
+def _become_tracee(
+    handlers: Handlers, spec: Spec, *, container_tracer_pid: int | None = None
+) -> None:
     """Fork, and return in the traced child; the parent becomes its tracer, and never returns.
 
     `container_tracer_pid` is given only for a command.
@@ -98,7 +102,7 @@ def _become_tracee(handlers: Handlers, *, container_tracer_pid: int | None = Non
         _seize_or_kill(child_pid)
         if relay_pipe is not None:
             os.dup2(relay_pipe, RELAY_DESCRIPTOR)
-        _run_tracer(child_pid, handlers, container_tracer_pid)
+        _run_tracer(child_pid, handlers, spec, container_tracer_pid)
     # Only the child gets here. It waits for the tracer, without which filtered calls would fail.
     # The read ends when the tracer closes the pipe, in `_close_inherited_descriptors`.
     os.close(ready_writer)
@@ -131,7 +135,9 @@ def _seize_or_kill(child_pid: int) -> None:
         raise StartError(f"ptrace: {error.strerror}") from error
 
 
-def _run_tracer(child_pid: int, handlers: Handlers, container_tracer_pid: int | None) -> NoReturn:
+def _run_tracer(
+    child_pid: int, handlers: Handlers, spec: Spec, container_tracer_pid: int | None
+) -> NoReturn:
     """Serve the tracees' system calls, and exit with the child's exit code.
 
     A command's tracer reports that code to the relay. It then stays until the command's background
@@ -149,6 +155,9 @@ def _run_tracer(child_pid: int, handlers: Handlers, container_tracer_pid: int | 
             container_exited = exit_descriptor(container_tracer_pid)
             _thread.start_new_thread(_exit_when_readable, (container_exited,))
         exit_code = loop.run_until_child_exits()
+        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+        is_first = container_tracer_pid is None
+        exit_code = memory.final_exit_code(spec, exit_code, usage, is_first=is_first)
         if container_tracer_pid:
             os.write(RELAY_DESCRIPTOR, bytes([exit_code]))
             os.closerange(0, len(STANDARD_STREAMS))  # the client waits for the output's end
