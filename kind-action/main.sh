@@ -42,7 +42,7 @@ install_kind() {
     rm -f "$home/bin/kind"
     cat >"$home/bin/kind" <<END
 #!$BASH
-export PYBERNETES_KIND_SUDO=$use_sudo PYBERNETES_KIND_STRICT_VERSION=true
+export PYBERNETES_KIND_SUDO=$use_sudo
 [ -n "\${PYBERNETES_KIND_VERSION:-}" ] || export PYBERNETES_KIND_VERSION=$(printf %q "$INPUT_VERSION")
 exec $(printf %q "$home/venv/bin/pybernetes") kind "\$@"
 END
@@ -82,21 +82,43 @@ name_registry() {
     export "$variable=${!variable:+${!variable},}$address"
 }
 
+# Prints the address at which pods reach the runner.
+host_address() {
+    local as_owner=env
+    [ "$use_sudo" = false ] || as_owner=with_sudo
+    "$as_owner" "$home/bin/pybernetes" status --name="kind-$INPUT_CLUSTER_NAME" --json |
+        "$home/venv/bin/python" -c 'import json, sys; print(json.load(sys.stdin)["host_address"])'
+}
+
+# Arguments: the name of the container, and flags of `docker run`.
+run_registry() {
+    docker run --detach --restart=always --name="$1" "${@:2}" \
+        --env="REGISTRY_STORAGE_DELETE_ENABLED=$INPUT_REGISTRY_ENABLE_DELETE" -- "$INPUT_REGISTRY_IMAGE"
+}
+
+# The registry has no login. So it listens only on 127.0.0.1, for the job and the nodes, and on the
+# address for pods.
 start_registry() {
-    local network=(--publish="$INPUT_REGISTRY_PORT:$INPUT_REGISTRY_PORT") runtime=
+    local name=$INPUT_REGISTRY_NAME port=$INPUT_REGISTRY_PORT for_pods= runtime=
     if [ "$INPUT_INSTALL_ONLY" = false ]; then
+        for_pods=$(host_address)
         runtime=$(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" get nodes \
             --output='jsonpath={..containerRuntimeVersion}')
     fi
-    # Docker isolates its networks, so its pods may not reach a published port.
-    # On the host's network, registry:3 would also take its debug port.
     if [[ $runtime == *docker://* ]]; then
-        network=(--network=host --env=REGISTRY_HTTP_DEBUG_ADDR=)
+        # Docker isolates its networks, so its pods may not reach a published port. On the host's
+        # network, a registry has one address, and registry:3 would also take its debug port.
+        local on_host=(--network=host --env=REGISTRY_HTTP_DEBUG_ADDR=)
+        run_registry "$name" "${on_host[@]}" --env="REGISTRY_HTTP_ADDR=127.0.0.1:$port"
+        echo "registry=$name" >>"$GITHUB_STATE"
+        run_registry "$name-for-pods" "${on_host[@]}" --env="REGISTRY_HTTP_ADDR=$for_pods:$port" \
+            --volumes-from="$name"
+        echo "registry_for_pods=$name-for-pods" >>"$GITHUB_STATE"
+    else
+        run_registry "$name" --env="REGISTRY_HTTP_ADDR=:$port" --publish="127.0.0.1:$port:$port" \
+            ${for_pods:+--publish="$for_pods:$port:$port"}
+        echo "registry=$name" >>"$GITHUB_STATE"
     fi
-    docker run --detach --restart=always --name="$INPUT_REGISTRY_NAME" "${network[@]}" \
-        --env="REGISTRY_HTTP_ADDR=:$INPUT_REGISTRY_PORT" \
-        --env="REGISTRY_STORAGE_DELETE_ENABLED=$INPUT_REGISTRY_ENABLE_DELETE" -- "$INPUT_REGISTRY_IMAGE"
-    echo "registry=$INPUT_REGISTRY_NAME" >>"$GITHUB_STATE"
     curl --silent --output /dev/null --noproxy '*' --max-time 5 --retry 30 --retry-delay 1 \
         --retry-all-errors "http://127.0.0.1:$INPUT_REGISTRY_PORT/v2/" ||
         echo "::warning::The registry does not answer on port $INPUT_REGISTRY_PORT."
@@ -111,14 +133,15 @@ with_sudo() {
 
 # Tells tools where the registry is (KEP-1755), and lets pods resolve its name to the runner.
 announce_registry() {
-    local kubectl=(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}")
+    local kubectl=(kubectl --kubeconfig="${INPUT_KUBECONFIG:-}") for_pods
+    for_pods=$(host_address)
     "${kubectl[@]}" --namespace=kube-public delete configmap local-registry-hosting \
         --ignore-not-found # a copy's
     "${kubectl[@]}" --namespace=kube-public create configmap local-registry-hosting \
         --from-literal="localRegistryHosting.v1=host: \"$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT\""
     # One more key of `coredns` leaves both the Corefile and `coredns-custom` to the job.
     "${kubectl[@]}" create configmap coredns --dry-run=client --output=yaml \
-        --from-literal="registry.override=rewrite name $INPUT_REGISTRY_NAME host.docker.internal" |
+        --from-literal="registry.override=hosts { $for_pods $INPUT_REGISTRY_NAME }" |
         "${kubectl[@]}" --namespace=kube-system apply --server-side --field-manager=kind-action -f -
 }
 

@@ -4,9 +4,9 @@ set -uo pipefail
 source "$(dirname -- "$(realpath -- "$0")")/runner.sh"
 
 code=0
-if [ -n "${STATE_registry:-}" ]; then
-    docker rm --force -- "$STATE_registry" || code=1
-fi
+for container in "${STATE_registry_for_pods:-}" "${STATE_registry:-}"; do
+    [ -z "$container" ] || docker rm --force -- "$container" || code=1
+done
 if [ -n "${STATE_cluster:-}" ]; then
     "$home/bin/kind" delete cluster --name="$STATE_cluster" --kubeconfig="${INPUT_KUBECONFIG:-}" || code=1
 fi

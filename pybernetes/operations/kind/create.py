@@ -185,8 +185,8 @@ def _patched_fields(
         for text in problems:
             refuse(f"kubeadmConfigPatches: {text}")
     if domain := fields.get("cluster_domain"):
-        if problems := dns1123_subdomain_errors(domain):
-            raise ValueError(f"networking.dnsDomain: {domain}: {problems[0]}")
+        if errors := dns1123_subdomain_errors(domain):
+            raise ValueError(f"networking.dnsDomain: {domain}: {errors[0]}")
         fields["environment"].setdefault(
             ISSUER_VARIABLE, f"https://kubernetes.default.svc.{domain}"
         )

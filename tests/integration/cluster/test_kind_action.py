@@ -88,7 +88,9 @@ def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: 
     result = runner.action("main", config="my $(config)", registry="true")
     assert result.returncode == 0, result.stdout + result.stderr
     assert runner.lines("OUTPUT") == ["LOCAL_REGISTRY=kind-registry:5000"]
-    assert "--publish=5000:5000" in runner.lines("docker.log")[0].split()
+    api_for_pods = runner.step("kubectl get endpointslice/kubernetes -ojsonpath={..addresses[0]}")
+    published = re.findall(r"--publish=(\S+)", runner.lines("docker.log")[0])
+    assert published == ["127.0.0.1:5000:5000", f"{api_for_pods}:5000:5000"]
     container = {
         "name": "web",
         "image": IMAGE,
@@ -150,13 +152,13 @@ def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning
     runner: Runner,
 ) -> None:
     result = runner.action(
-        "main", version="v0.20.0", kubectl_version="v1.33.0", cluster_name="", strict="true"
+        "main", version="v0.24.0", kubectl_version="v1.33.0", cluster_name="", strict="true"
     )
     assert result.returncode == 0, result.stdout + result.stderr
-    for text in ("The default Kubernetes", "Without passwordless sudo", "Cannot download kubectl"):
+    for text in ("Without passwordless sudo", "Cannot download kubectl"):
         assert f"::warning::{text}" in result.stdout
     assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
-    assert runner.step("kind version").startswith("kind v0.20.0 pybernetes-")
+    assert runner.step("kind version").startswith("kind v0.24.0 pybernetes-")
     assert runner.step("ls .pybernetes/clusters") == "kind-chart-testing\n"
     assert "::warning::Not strict: " in result.stdout
     assert "Strict:       yes" in runner.step("pybernetes status --name kind-chart-testing")
@@ -175,7 +177,8 @@ def test_an_input_that_cannot_be_honoured_fails_the_job(runner: Runner) -> None:
         ({"strict": "yes"}, "strict must be true or false"),
         ({"version": "latest"}, "version must be a release of kind"),
         ({"kubectl_version": "v1.34.0"}, "has the wrong checksum"),
-        ({"node_image": "kindest/node:v1.30.0"}, "kindest/node:v1.30.0 cannot be emulated"),
+        ({"node_image": "kindest/node:v1.30.0"}, "kindest/node:v1.30.0: only Kubernetes"),
+        ({"version": "v0.20.0"}, "kind v0.20.0: its default Kubernetes version cannot be"),
         ({"from": "missing.tar"}, "Cannot start a copy of missing.tar"),
         ({"from": "a.tar", "config": "kind.yaml"}, "config cannot be combined with from"),
         ({"from": "a.tar", "version": "v0.30.0"}, "version cannot be combined with from"),
