@@ -19,6 +19,8 @@ KERNEL_ARGUMENTS = (
     # While the kernel patches its code, as at boot, qemu's other CPU can run a stale translation.
     # The kernel then panics. It reboots at once, instead of hanging until the timeout.
     " panic=-1"
+    # On a busy host, systemd's 90 s would end the boot in emergency mode.
+    f" systemd.default_device_timeout_sec={TIMEOUT_S} systemd.default_timeout_start_sec={TIMEOUT_S}"
 )
 PRELUDE = """
 set -eo pipefail
