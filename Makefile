@@ -226,7 +226,7 @@ imports: setup  ## check the import layering rules
 # Every cluster's directory has a cluster.json or an in-docker.json.
 IS_NEW_CLUSTER = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,yes)
 up: $(PROGRAM)  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio IMAGES=always|auto|never ROOTLESS_NETWORK=isolated|host STRICT=1|0)
-	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) \
+	$(DEMO_VARIABLES) $(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) \
 		$(patsubst %,--nodes %,$(or $(NODES),$(if $(IS_NEW_CLUSTER),2))) $(RUNTIME:%=--runtime %) \
 		$(TRANSPORT:%=--transport %) $(or $(IMAGES:%=--images %),$(DEMO_IMAGES_FLAG)) $(ROOTLESS_NETWORK:%=--rootless-network %) $(STRICT_FLAG)
 
@@ -264,9 +264,14 @@ node-heal: $(PROGRAM)  ## end the node faults of the local cluster (all, or NODE
 	$(BIN)/pybernetes node heal $(NODE_WORDS)
 
 demo: DEMO_STORES = $(if $(IS_NEW_CLUSTER),3)
-# The demo stops a node. Kubernetes' timeouts would move its pods only after six minutes.
-demo: export PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S ?= 8
-demo: export PYBERNETES_APISERVER_DEFAULT_TOLERATION_S ?= 5
+# The demo stops a node. Kubernetes' timeouts would move its pods only after six minutes. A cluster
+# that is running, or is not strict, keeps its own.
+HAD_NO_STRICT = $(shell grep -s '"strict": false' '$(PYBERNETES_DATA_DIR)/cluster.json')
+IS_NOT_STRICT = $(if $(STRICT),$(filter --no-strict,$(STRICT_FLAG)),$(HAD_NO_STRICT))
+IS_RUNNING = $(shell test -e '$(PYBERNETES_DATA_DIR)/run/launch.json' && echo yes)
+demo: DEMO_VARIABLES = $(if $(IS_NOT_STRICT)$(IS_RUNNING),, \
+	PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S=$(or $(PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S),8) \
+	PYBERNETES_APISERVER_DEFAULT_TOLERATION_S=$(or $(PYBERNETES_APISERVER_DEFAULT_TOLERATION_S),5))
 # Where the host allows neither namespaces nor ptrace, only its own programs can run.
 POSSIBLE_IMAGES = $$($(BIN)/python -c 'from pybernetes.cluster import host_isolation as host; \
 	print("never" if host.namespace_restriction() and not host.is_traced() else "always")')

@@ -190,8 +190,9 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
         "api_port": host_ports["api_port"],
         "api_address": LOOPBACK,
         "runtime": FIXED_SETTINGS["runtime"],
-        **OWN_ROOTS,
     }
+    if data_dirs.mirrored(directory) is None:  # otherwise the cluster keeps its mounts
+        overrides |= OWN_ROOTS
     options = [f"--timeout={arguments.timeout}", *format_flags(overrides)]
     if arguments.copy:
         options.append("--copy")

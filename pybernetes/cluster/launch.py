@@ -1,8 +1,8 @@
 """The launch record of a running cluster: code version, environment settings and owner.
 
 The record exists from `pybernetes up` until `down`. With it a later `up` detects a package upgrade,
-and replaces the supervisor without losing a setting. A "setting" here is an environment variable
-that configures a service, such as its encryption.
+or a request for other settings than the running services have. A "setting" here is one of the
+`variables`.
 """
 
 import os

@@ -5,11 +5,14 @@ and an empty value removes it.
 """
 
 import os
-from collections.abc import Collection
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from . import launch
+from pybernetes.component.config import ConfigError, environment_prefix, parse
+
+from . import launch, programs
+from .plan import processes
 from .spec import ClusterError, ClusterSpec, load, save
 
 
@@ -32,20 +35,28 @@ def apply(spec: ClusterSpec) -> ClusterSpec:
     return replace(spec, environment=merged)
 
 
-def refuse_overridden(spec: ClusterSpec, earlier_names: Collection[str]) -> None:
-    """Raise ClusterError for a new variable that would have no effect."""
+def check_changed(spec: ClusterSpec, earlier: Mapping[str, str]) -> None:
+    """Raise ClusterError for a new value that is invalid or has no effect, before it is saved."""
+    changed = {name for name, value in spec.environment.items() if earlier.get(name) != value}
     for name in launch.overridden(spec, spec.environment):
-        if name not in earlier_names:
+        if name in changed:
             raise ClusterError(f"{name} has no effect, because `up` sets this flag; unset it")
+    for process in processes(spec):
+        prefix = environment_prefix(process.program)
+        if any(name.startswith(prefix) for name in changed):
+            config_class = programs.load(process.program).Config
+            try:
+                parse(config_class, process.program, process.flags, spec.environment)
+            except ConfigError as error:
+                raise ClusterError(f"{process.name}: {error}") from error
 
 
-def save_in_spec(spec: ClusterSpec, variables: dict[str, str] | None = None) -> None:
-    """Write variables to cluster.json; by default the `remembered` ones. Raises OSError."""
+def save_recorded(spec: ClusterSpec) -> None:
+    """Copy the launch record's variables to cluster.json, if that lacks them. Raises OSError."""
     with suppress(ClusterError):  # a file is damaged, which must not keep the cluster from stopping
-        if saved := load(spec.data_dir):
-            environment = remembered(saved) if variables is None else variables
-            if environment != saved.environment:
-                save(replace(saved, environment=environment))
+        saved = load(spec.data_dir)
+        if saved and remembered(saved) != saved.environment:
+            save(replace(saved, environment=remembered(saved)))
 
 
 def _without_empty(variables: dict[str, str]) -> dict[str, str]:

@@ -216,6 +216,11 @@ class Spec(NamedTuple):
             fields["mode"] = TRACED
         return cls(**fields)
 
+    @property
+    def has_own_init(self) -> bool:
+        """Whether a traced container's first process would be PID 1 if it had namespaces."""
+        return not (self.shares_processes or self.host_pid)
+
     def format(self) -> dict[str, Any]:
         """Return the content of `spec.json`."""
         document = {**self.labels, **self._asdict(), "mode": self.mode.name}

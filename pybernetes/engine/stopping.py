@@ -70,7 +70,8 @@ def ignores_stop_signal(container: Container) -> bool:
     if "NSpid" not in status:  # the process has exited, or the kernel does not say
         return False
     innermost_pid = status["NSpid"].split()[-1]
-    if innermost_pid != "1" and not spec.mode.is_traced:
+    is_init = spec.has_own_init if spec.mode.is_traced else innermost_pid == "1"
+    if not is_init:
         return False
     if status["Threads"] != "1":  # another thread may wait for the signal
         return False

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
 
-from pybernetes.cluster import data_dirs, networks, ports, preflight
+from pybernetes.cluster import data_dirs, mounts, networks, ports, preflight
 from pybernetes.cluster.settings import ISOLATED, LOOPBACK
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.spec_changes import reconcile
@@ -185,6 +185,7 @@ def _spec_of_copy(
         load_balancer_cidr="",
         backup_to="",
         docker_login="",
+        mounts="" if mounts.has_whole_host(original.mounts) else original.mounts,
         etcd_servers="",
         stores=original.stores or 1,
         privileged=preflight.is_privileged() and original.runtime != "fake",
@@ -212,6 +213,7 @@ def _reserve_addresses(
     given_networks = overrides.keys() & networks.FLAGS.keys()
     validate(spec)
     preflight.check_flags(spec, overrides)
+    preflight.require_mount_sources(spec)  # the archive's may be of another machine
     # The ranks are times of last use, and the earliest wins. The archive's own networks rank
     # first, so no address changes if they are free.
     ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}

@@ -12,6 +12,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from .container import DATA_DIR, VOLUME_DIR, Container
 from .engine import docker
 
+LOGS = "/var/log"
 NOT_OF_PODS = (VOLUME_DIR, "/lib/modules", "/usr/lib/modules", "/sbin/docker-init")
 """The mount points that Docker has created."""
 
@@ -26,9 +27,18 @@ def save(container: Container, spec: ClusterSpec) -> None:
         return
     with container.started():
         for number in spec.node_numbers:
-            root = f"{DATA_DIR}/nodes/node-{number}/host-paths"
-            docker("exec", container.name, "mkdir", "-p", root)
-            docker("exec", container.name, "cp", "--archive", "--parents", *paths, root)
+            node_dir = f"{DATA_DIR}/nodes/node-{number}"
+            for path in map(PurePosixPath, paths):
+                parent = _place_of(path, node_dir).parent
+                script = 'mkdir -p "$1" && cp --archive "$2" "$1"'
+                docker("exec", container.name, "sh", "-c", script, "sh", str(parent), str(path))
+
+
+def _place_of(path: PurePosixPath, node_dir: str) -> PurePosixPath:
+    """Return where a node with its own root keeps a path."""
+    if path.is_relative_to(LOGS):
+        return PurePosixPath(node_dir, "log", path.relative_to(LOGS))
+    return PurePosixPath(node_dir, "host-paths", path.relative_to("/"))
 
 
 def added_paths(changes: Iterable[str]) -> list[str]:

@@ -87,7 +87,7 @@ def prepare(
     if STORE_METRICS_VARIABLE in os.environ:
         spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, still_running)
-    variables.refuse_overridden(spec, earlier_variables)
+    variables.check_changed(spec, earlier_variables)
     _print_warnings(spec)
     spec.data_dir.chmod(0o700)  # the user may have created the directory
     # Also save the spec if the data directory has moved, since cluster.json records its path.
@@ -151,7 +151,8 @@ def _runtime_of(spec: ClusterSpec) -> str:
 
 def _print_warnings(spec: ClusterSpec) -> None:
     for name in launch.overridden(spec, os.environ):
-        print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
+        text = "`up` sets this flag, which overrides it; an empty value removes the variable"
+        print(f"Warning: {name}: {text}", file=sys.stderr)
     for conflict in overwritten_modules.find():
         print(f"Warning: {conflict.cause}. Fix: {conflict.fix}", file=sys.stderr)
 

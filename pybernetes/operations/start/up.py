@@ -34,7 +34,6 @@ from pybernetes.cluster import (
     preflight,
     run_dir,
     store_data,
-    variables,
 )
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.setting_types import Changes
@@ -147,16 +146,9 @@ def _start_or_update(
     if saved and not request.force:
         require_spare_member(saved)
     was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
-    earlier_variables = spec.environment
     spec, supervisor_pid = _prepare_and_start(spec, saved, request, reserved)
-    try:
-        with control.reporting_signal(supervisor_pid):
-            wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
-    except ClusterError:
-        if not launch.exists(spec):  # a variable that made the start fail must not stay
-            with directory_lock.held(spec.data_dir):
-                variables.save_in_spec(spec, earlier_variables)
-        raise
+    with control.reporting_signal(supervisor_pid):
+        wait_ready(spec, request.timeout_s, request.started_s, stops_on_failure=was_down)
     if saved and saved.nodes > spec.nodes and not spec.max_nodes:
         # The removal starts gRPC threads, after which this process could not fork services.
         surplus = range(spec.nodes + 1, saved.nodes + 1)

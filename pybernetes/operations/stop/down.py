@@ -29,7 +29,7 @@ def stop(spec: ClusterSpec, *, remove_pods: bool = False) -> None:
             remains.remove(spec.data_dir, keeps_containers=not remove_pods)
         if not remove_pods:
             image_pins.pin(spec.data_dir)
-        variables.save_in_spec(spec)
+        variables.save_recorded(spec)
         launch.forget(spec)
 
 

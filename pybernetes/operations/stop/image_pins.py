@@ -3,7 +3,6 @@
 See `engine.images.pins`. The engine is imported late, because it is slow to import and needs Linux.
 """
 
-import errno
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,16 +14,13 @@ if TYPE_CHECKING:
 
 
 def pin(data_dir: Path) -> None:
-    """Keep a stopped cluster's loaded images, even if it is moved. Raises OSError."""
+    """Keep a stopped cluster's loaded images, even if it is moved."""
     if store := _shared_store(data_dir):
         try:
             store.pin()
-        except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # `down` must work on a full disk
-                raise
-            print(
-                "Warning: The disk is full; repeat `pybernetes down` before you move the cluster."
-            )
+        except OSError as error:  # `down` must work on a full or read-only disk
+            advice = "repeat `pybernetes down` before you move the cluster"
+            print(f"Warning: cannot pin the images: {error}; {advice}.")
 
 
 def unpin(data_dir: Path) -> None:

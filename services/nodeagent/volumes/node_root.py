@@ -45,6 +45,7 @@ SKELETON: Final = {
     **dict.fromkeys(("/dev/shm", "/tmp", "/var/tmp"), 0o1777),
 }
 """The directories that every node has, with their modes."""
+AGENT_PATHS: Final = (paths.LOGS, kubelet_dir.PATH)
 SHARED_MEMORY: Final = Path("/dev/shm")
 RUN: Final = Path("/run")
 VAR_RUN: Final = Path("/var/run")
@@ -88,6 +89,9 @@ class NodeRoot:
         # A provisioned PV, and a volume that a CSI driver is told of, have the host's path.
         data_dir = ExtraMount(self._data_dir, self._data_dir)
         table = [*self.mounts(has_system_paths=has_system_paths), data_dir]
+        for top in AGENT_PATHS:  # unlike a mount at such a path, one above it does not hide it
+            if all(mount.node_path != top for mount in self._user_mounts):
+                table += (own for own in self._own_mounts() if own.node_path.is_relative_to(top))
         if path.is_relative_to(PYTHON_ROOT):
             table += _python_mounts()
         resolved = _follow_symlinks(table, path)
@@ -112,7 +116,7 @@ class NodeRoot:
         if self._is_plain(var_run.parent):
             with suppress(FileExistsError):
                 var_run.symlink_to("../run")
-        for path in (paths.LOGS, kubelet_dir.PATH):
+        for path in AGENT_PATHS:
             paths.redirect(path, self._data_dir)  # for the directories that it creates
         for mount in self.mounts():
             point = self._own_path(mount.node_path)

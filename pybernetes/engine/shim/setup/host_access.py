@@ -72,6 +72,7 @@ def confine_plain(spec: Spec, *, is_command: bool) -> Spec:
     private = [path for top in spec.shared for path in find_private(top)]
     writable = (spec.scratch, *WRITABLE_KERNEL_FILES)
     rules = [*read_rules(spec, private=private)]
+    rules.append(Rule(os.path.realpath("/etc/resolv.conf"), landlock.READ))  # often in /run
     # A project's directories must be listable even if they hold an excluded path.
     rules += [Rule(path, landlock.READ_DIRECTORY) for path in spec.shared if os.path.isdir(path)]
     rules += [Rule(path, landlock.READ_WRITE) for path in writable]

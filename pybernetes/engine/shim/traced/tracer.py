@@ -143,7 +143,8 @@ def _run_tracer(
     A command's tracer reports that code to the relay. It then stays until the command's background
     processes or the container have exited.
     """
-    loop = StopLoop(child_pid, handlers, is_first_process=not container_tracer_pid)
+    is_init = spec.has_own_init and not container_tracer_pid
+    loop = StopLoop(child_pid, handlers, is_first_process=is_init)
     _forward_signals(child_pid)
     prctl.adopt_orphans()
     _close_inherited_descriptors()

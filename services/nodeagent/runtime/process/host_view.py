@@ -98,7 +98,7 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     return spec._replace(
         hidden=sorted({str(path) for path in hidden}),
         shared=_outermost(
-            path for path in roots if _is_public(path) and not _is_below(path, masked)
+            path for path in roots if _is_listable(path) and not _is_below(path, masked)
         ),
         masked=_outermost(masked),
     )
@@ -267,7 +267,7 @@ def _is_closed(path: Path) -> bool:
     return stat.S_ISDIR(mode) and not mode & stat.S_IXOTH
 
 
-def _is_public(path: Path) -> bool:
+def _is_listable(path: Path) -> bool:
     return bool(_lstat_or_zeros(path).st_mode & stat.S_IROTH) and not _is_closed(path)
 
 

@@ -8,6 +8,7 @@ from pybernetes.linux.mounting import is_below
 from pybernetes.linux.pids import read_proc_file, read_status
 
 from ....spec import Spec
+from ...protocol import PROCESS_NAME
 from ..actions import Action, Rewrite
 from ..root import Root
 from ..thread import Thread, as_int
@@ -17,7 +18,6 @@ UTSNAME_FIELD_BYTES = 65
 """The size of each field of struct utsname. The second field is the hostname."""
 INIT_PID = 1
 ALL_PROCESSES = -1
-SHIM_NAME = "pybernetes-shim"
 
 
 def _uname(root: Root, thread: Thread) -> Action:
@@ -52,7 +52,7 @@ def _is_outside(pid: int, root: Root, spec: Spec) -> bool:
     while status and pid != root.container_pid:
         # A container's processes descend from a shim, whose command line names its directory.
         arguments = (read_proc_file(pid, "cmdline") or "").split("\0")
-        if status["Name"] == SHIM_NAME and any(is_below(word, directory) for word in arguments):
+        if status["Name"] == PROCESS_NAME and any(is_below(word, directory) for word in arguments):
             return False
         pid = int(status["PPid"])
         status = read_status(pid)

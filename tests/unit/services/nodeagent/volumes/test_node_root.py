@@ -68,6 +68,13 @@ def test_mounting_the_whole_host_gives_the_node_its_root(tmp_path):
     assert node.locate(Host("v", "/etc", "")) == Host("v", "/etc", "")
 
 
+def test_a_mount_above_the_agents_directories_does_not_hide_them(tmp_path):
+    node = NodePaths(Config(data_dir=tmp_path, own_root=True, extra_mounts=("/:/:ro",)))
+    located = node.locate(Host("v", "/var/lib/kubelet/plugins/new", ""))
+    assert (located.path, located.read_only) == (f"{tmp_path}/plugins/new", False)
+    assert node.locate(Host("v", "/etc", "")).read_only
+
+
 @pytest.mark.parametrize("seed", range(10))
 def test_no_symlink_that_a_pod_makes_leads_out_of_the_node(node, tmp_path, seed):
     rng = random.Random(seed)
