@@ -1,4 +1,4 @@
-"""Our AppArmor profile for containers.
+"""The AppArmor profiles for a container that names none: ours, and those of other engines.
 
 When an unconfined process executes a program, AppArmor applies the host's profile for that path,
 also inside a container. A profile for /usr/sbin/mysqld would thus confine an image's MySQL.
@@ -18,6 +18,8 @@ CONTAINERS_PROFILE: Final = (
 
 A rule for those would be a syntax error for AppArmor 3.
 """
+ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
+"""The default profiles that other engines load. Unlike ours, they restrict a container."""
 
 
 def install_command(profile: str, file: str) -> str:

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from pybernetes.formats.apparmor_profiles import CONTAINERS, CONTAINERS_PROFILE
+from pybernetes.formats.apparmor_profiles import CONTAINERS, CONTAINERS_PROFILE, ENGINES_PROFILES
 from pybernetes.linux.apparmor_labels import can_enter
 from pybernetes.linux.files import read_if_present
 from pybernetes.logs import get_logger
@@ -19,8 +19,6 @@ from ..spec import STANDARD_PATH
 from .privileges import is_host_root
 from .restrictions import APPARMOR_ENABLED
 
-ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
-"""The default profiles that other engines load. Unlike ours, they restrict a container."""
 LOADED_PROFILES: Final = Path("/sys/kernel/security/apparmor/policy/profiles")
 """The kernel shows each profile as a directory here, which any user may read."""
 LOAD_TIMEOUT_S: Final = 60

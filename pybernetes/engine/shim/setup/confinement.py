@@ -10,20 +10,26 @@ import base64
 import os
 from collections.abc import Sequence
 
+from pybernetes.formats.apparmor_profiles import CONTAINERS, ENGINES_PROFILES
 from pybernetes.linux import capabilities, prctl, seccomp_bpf
 
 from ...spec import Spec, StartError
 
-APPARMOR_ATTRIBUTE = "/proc/self/attr/apparmor/exec"
-SHARED_LSM_ATTRIBUTE = "/proc/self/attr/exec"
+APPARMOR_ATTRIBUTES = "/proc/self/attr/apparmor"
+SHARED_LSM_ATTRIBUTES = "/proc/self/attr"
 """What a kernel has instead if it cannot stack security modules."""
+ENTERED_BEFORE_EXEC = frozenset({CONTAINERS, *ENGINES_PROFILES})
+"""The AppArmor profiles that are known to allow the exec itself.
+
+An exec that changes the profile clears the signal that kills this process when its shim dies.
+"""
 OVERRIDING_CAPABILITIES = frozenset({capabilities.DAC_OVERRIDE, capabilities.DAC_READ_SEARCH})
 
 
 def apply_before_user(spec: Spec, *, is_nested: bool) -> None:
     """Apply the restrictions that need privileges."""
-    if spec.apparmor:
-        _request_apparmor_profile(spec.apparmor)
+    if spec.apparmor and spec.apparmor not in ENTERED_BEFORE_EXEC:
+        _request_apparmor_profile(spec.apparmor, at_exec=True)
     # With `is_nested`, the filter has to wait, because it might forbid the user namespace.
     if _seccomp_needs_privileges(spec) and not is_nested:
         _load_seccomp(spec)
@@ -55,6 +61,8 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
 
 def apply_last(spec: Spec) -> None:
     """Apply the restrictions that could hinder the set-up itself."""
+    if spec.apparmor in ENTERED_BEFORE_EXEC:
+        _request_apparmor_profile(spec.apparmor, at_exec=False)
     is_plain = not spec.mode.has_mounts
     # A plain container can load a filter only with no_new_privs.
     if spec.no_new_privileges or (spec.seccomp and is_plain):
@@ -79,12 +87,14 @@ def _capabilities_until_exec(spec: Spec) -> Sequence[int]:
     return [number for number in allowed if number not in OVERRIDING_CAPABILITIES]
 
 
-def _request_apparmor_profile(profile: str) -> None:
-    """Have the next exec apply a profile."""
-    path = APPARMOR_ATTRIBUTE if os.path.exists(APPARMOR_ATTRIBUTE) else SHARED_LSM_ATTRIBUTE
-    with open(path, "wb", buffering=0) as file:
+def _request_apparmor_profile(profile: str, *, at_exec: bool) -> None:
+    """Enter a profile now, or have the next exec apply it."""
+    attribute, verb = ("exec", "exec") if at_exec else ("current", "changeprofile")
+    can_stack = os.path.exists(APPARMOR_ATTRIBUTES)
+    directory = APPARMOR_ATTRIBUTES if can_stack else SHARED_LSM_ATTRIBUTES
+    with open(f"{directory}/{attribute}", "wb", buffering=0) as file:
         try:
-            file.write(f"exec {profile}".encode())
+            file.write(f"{verb} {profile}".encode())
         except FileNotFoundError:
             raise StartError(f"the AppArmor profile {profile} is not loaded") from None
 

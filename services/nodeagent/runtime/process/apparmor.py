@@ -6,7 +6,7 @@ from pybernetes.engine.host import container_profiles
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.engine.images.file_trees import FileTree, image_tree
 from pybernetes.engine.spec import Spec
-from pybernetes.formats.apparmor_profiles import CONTAINERS_COMMAND
+from pybernetes.formats.apparmor_profiles import CONTAINERS_COMMAND, ENGINES_PROFILES
 from pybernetes.uninterrupted import in_thread
 
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED
@@ -33,7 +33,7 @@ async def with_apparmor(spec: Spec, config: ContainerConfig, emit: EmitEvent) ->
 def _require_engines_profile() -> str:
     if profile := container_profiles.engines_profile():
         return profile
-    names = " nor ".join(container_profiles.ENGINES_PROFILES)
+    names = " nor ".join(ENGINES_PROFILES)
     text = f"no default AppArmor profile can be applied: neither {names}"
     raise StartError("CreateContainerError", text)
 
