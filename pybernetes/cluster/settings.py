@@ -107,6 +107,7 @@ class ClusterSettings:
         syntax=Syntax.LIST,
         passed_to=(Service.NODE_AGENT,),
         inherited_by=Machines.ALL,
+        is_in_bootstrap_kubeconfig=True,
     ).field()
     cri_socket: str = Setting(
         "unix:///run/containerd/containerd.sock",

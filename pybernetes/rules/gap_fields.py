@@ -10,7 +10,7 @@ from typing import Final
 from pybernetes.contracts.gaps import Gap, Reliance
 from pybernetes.machinery.resource import Json
 
-KERNEL_CAPABILITIES: Final = ("NET_ADMIN", "SYS_ADMIN")
+KERNEL_CAPABILITIES: Final = ("ALL", "NET_ADMIN", "SYS_ADMIN")
 """The capabilities that containers add in order to change their namespaces."""
 _CONTAINER_LISTS: Final = ("initContainers", "containers")
 """An ephemeral container is left out, so that debugging a pod cannot get that pod refused."""
@@ -44,7 +44,7 @@ def of_pod_spec(spec: Json) -> Iterator[Reliance]:
     if pod_context.get("supplementalGroups"):
         yield Reliance(Gap.USER_IDS, "securityContext.supplementalGroups")
     containers = [container for key in _CONTAINER_LISTS for container in spec.get(key) or ()]
-    if len(containers) > 1:
+    if _has_concurrent_containers(spec):
         if spec.get("shareProcessNamespace"):
             yield Reliance(Gap.PROCESS_NAMESPACE, "shareProcessNamespace")
         if "memory" in _limits(spec):
@@ -53,6 +53,11 @@ def of_pod_spec(spec: Json) -> Iterator[Reliance]:
         for gap, field in _of_container(spec, container):
             yield Reliance(gap, f"{field} of container {container.get('name')}")
     yield from _of_volumes(spec, containers)
+
+
+def _has_concurrent_containers(spec: Json) -> bool:
+    init_policies = [init.get("restartPolicy") for init in spec.get("initContainers") or ()]
+    return len(spec.get("containers") or ()) > 1 or "Always" in init_policies
 
 
 def _of_container(spec: Json, container: Json) -> Iterator[Reliance]:

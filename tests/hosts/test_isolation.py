@@ -117,7 +117,7 @@ def test_the_demo_and_images_run_under_apparmor_and_report_the_restriction(vm):
     assert "The new pod has the same volume, with every entry" in output
     pod = start("web", "sleep 9999")
     events = on_ubuntu(vm, f"pybernetes down --purge; {UP}; {LOAD}; {pod} kubectl events")
-    assert f"without isolation or limits, because {APPARMOR.cause}. Fix: printf " in events
+    assert f"with only partial isolation, because {APPARMOR.cause}. Fix: printf " in events
 
 
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):

@@ -99,7 +99,7 @@ def _check_namespaces(
         if os.path.exists(profile):
             cause += f", and the profile {profile} is not in effect"
     if is_traced:
-        return Check("namespaces", WARNING, f"{cause}, so pods run without isolation", fix)
+        return Check("namespaces", WARNING, f"{cause}, so pods are only partly isolated", fix)
     return Check(
         "namespaces", WARNING if running_spec else ERROR, f"{cause}. {WITHOUT_PRIVILEGES}", fix
     )

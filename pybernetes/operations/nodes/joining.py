@@ -146,9 +146,18 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
         "cluster-domain": spec.cluster_domain,
         "bridge": spec.bridge,
         **declared_flags,
+        **_root_flags(spec),
         "heartbeat-s": str(HEARTBEAT_S),
         **spec.release_settings,
     }
+
+
+def _root_flags(spec: ClusterSpec) -> dict[str, str]:
+    """Return the flags that give a node on this machine the file system of the other nodes."""
+    if not ipaddress.ip_address(spec.api_address).is_loopback:  # it may be another machine
+        return {}
+    mounts = {"extra-mounts": spec.mounts} if spec.mounts else {}
+    return {"own-root": "true", **mounts}
 
 
 def _binding(name: str, role: str, subject: str, kind: str = "Group") -> Json:

@@ -188,8 +188,9 @@ class PodActions:
 
         Kubernetes: `startContainer`.
         """
-        reliances = gap_fields.of_pod_spec(msgspec.to_builtins(pod.spec))
-        refuse_gaps(reliances, self.runtime.gaps, self.config)
+        if step.attempt == 0:  # a container from before an upgrade must be able to restart
+            reliances = gap_fields.of_pod_spec(msgspec.to_builtins(pod.spec))
+            refuse_gaps(reliances, self.runtime.gaps, self.config)
         references = await self.references.read(pod, fresh=step.attempt == 0)
         if step.attempt == 0:
             pvs = references.persistent_volumes.values()

@@ -75,7 +75,7 @@ def test_traced_pods_reach_services_once_namespaces_are_forbidden(user, pyb_fact
     user.up("--strict")
     user.run("down")
     up = (*NO_USER_NAMESPACES, PYBERNETES, "up", f"--owner={os.getpid()}")
-    assert "no isolation" in run(*up, prefix=user.prefix)
+    assert "partial isolation" in run(*up, prefix=user.prefix)
     with pyb_factory.existing(user.spec.kubeconfig) as cluster:
         pyb = cluster.namespace()
         deploy(user, pyb)

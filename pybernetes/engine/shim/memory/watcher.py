@@ -15,6 +15,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from pybernetes.linux import apparmor_labels
+
 from ...spec import Spec
 from ..protocol import OK
 from . import containers, readings, requests
@@ -45,6 +47,7 @@ BACKLOG = 1024
 def serve(socket_path: str, client: socket.socket) -> None:
     """Enforce limits until the client has exited and no container is left. Raises OSError."""
     gc.enable()
+    apparmor_labels.leave_own_profile()  # so that a confined container accepts our SIGKILL
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with suppress(FileNotFoundError):
         os.unlink(socket_path)

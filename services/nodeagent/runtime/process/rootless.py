@@ -21,7 +21,7 @@ from .veth import OuterEnd, RoutedLink
 
 LOG_TAIL_BYTES: Final = 4096
 PORT_CONFLICT: Final = b"address already in use"
-TRACED_WARNING: Final = "The container runs under a tracer, without isolation or limits"
+TRACED_WARNING: Final = "The container runs under a tracer, with only partial isolation"
 SHARED_NETWORK_WARNING: Final = (
     "The pod shares the host's network: it has no cluster DNS, cannot reach the kubernetes"
     " Service, and cannot listen on a port that another pod or program uses"

@@ -6,7 +6,7 @@ from pybernetes.diagnosis.core.tracer import with_log
 from pybernetes.machinery.host_restrictions import APPARMOR, SANDBOX
 from tests.support.scenes import Scene, crashing
 
-NOT_ISOLATED = f"The container runs under a tracer, without isolation or limits, because {APPARMOR}"
+NOT_ISOLATED = f"The container runs under a tracer, with only partial isolation, because {APPARMOR}"
 REFUSED = "The tracer refused 'ptrace'. The container is traced"
 WAY_OUT = f"If that is the cause, leave the tracer on the node's host: {APPARMOR.fix}"
 
