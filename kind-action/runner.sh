@@ -64,8 +64,8 @@ print(namespace_restriction() == APPARMOR)')
     if sudo -n apparmor_parser --replace --skip-cache <<<"$profile"; then
         echo "Used sudo to load an AppArmor profile that allows $bin/pybernetes user namespaces."
     else
-        echo "::warning::AppArmor restricts user namespaces, so pods run without" \
-            "isolation. Fix: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
+        echo "::warning::AppArmor restricts user namespaces, so pods are only partly" \
+            "isolated. Fix: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
     fi
 }
 

@@ -56,7 +56,7 @@ def add_command(commands: Commands) -> None:
     add("scenario", metavar="SCENARIO_DIR", help=help)
     add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
-    help = "the default: exit with 3 if the report is incomplete"
+    help = "exit with 3 if the report is incomplete, which is also the default"
     add("--fail-incomplete", action="store_true", help=help)
     help = f"Kubernetes version to emulate, {releases.SUPPORTED} or latest"
     help += f" (default {releases.DEFAULT.name})"

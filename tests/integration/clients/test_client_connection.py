@@ -148,7 +148,8 @@ async def test_a_client_certificate_hides_no_unsupported_key(admin, tmp_path, us
 async def test_two_users_of_one_name_are_rejected(admin, tmp_path) -> None:
     tree = yaml.safe_load(admin.read_text())
     tree["users"].append({"name": tree["users"][0]["name"], "user": {"token": BOB_TOKEN}})
-    (path := tmp_path / "kubeconfig").write_text(yaml.safe_dump(tree))
+    path = tmp_path / "kubeconfig"
+    path.write_text(yaml.safe_dump(tree))
     with pytest.raises(KubeconfigError, match="users: Duplicate value"):
         async with connect(path):
             pass

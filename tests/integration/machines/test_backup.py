@@ -14,7 +14,7 @@ from tests.support.machines.clusters import (
     error_of,
     form_cluster,
     join,
-    load_image,
+    load_on_machines,
     new_token,
     states,
     wait_until_ready,
@@ -49,7 +49,7 @@ def configmap_names(machine):
 
 
 def start_pod(control_plane, machine):
-    load_image(shell_image.archive(), machine)
+    load_on_machines(shell_image.archive(), machine)
     overrides = json.dumps({"spec": {"nodeName": machine.name}})
     run = ("run", machine.name, "--image=shell:1", f"--overrides={overrides}")
     control_plane.kubectl(*run, "--command", "--", "sleep", "900")
@@ -192,14 +192,14 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
     spare = lab.add("spare")
     form_cluster([a], [worker])
     a.kubectl("create", "configmap", "kept")
-    load_image(shell_image.archive(), a, worker)
+    load_on_machines(shell_image.archive(), a, worker)
     a.kubectl("create", "deployment", "app", "--image=shell:1", "--", "sleep", "900")
     a.kubectl("rollout", "status", "deployment/app")
     archive = back_up(a)
     spare.pybernetes("restore", archive, "--copy")
     assert (states(spare), configmap_names(spare)) == ({"spare": "Ready"}, {"kept"})
     assert spare.kubectl("get", "nodes", "-oname") == "node/spare\n"
-    load_image(shell_image.archive(), spare)
+    load_on_machines(shell_image.archive(), spare)
     until(lambda: sleep_pids(spare))
     assert ca_of(spare) != ca_of(a)
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support import shell_image
-from tests.support.machines.clusters import form_cluster, load_image
+from tests.support.machines.clusters import form_cluster, load_on_machines
 from tests.support.machines.endpoints import Endpoint
 from tests.support.routes import gateway_crd, gateway_object, ingress
 from tests.support.waiting import until
@@ -29,7 +29,7 @@ def test_ingress_is_served_by_every_control_plane_machine_and_fails_over(lab):
     worker = lab.add("worker")
     outside = Endpoint.of_machine(lab.add("outside"))
     form_cluster(servers, [worker], "--vxlan=always")
-    load_image(shell_image.archive(), *servers, worker)
+    load_on_machines(shell_image.archive(), *servers, worker)
     until(lambda: route_devices(worker), {each.address: DEVICE for each in servers})
     with ExitStack() as stack:
         # The machines differ in which ports are free.

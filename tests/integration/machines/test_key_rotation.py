@@ -10,7 +10,7 @@ from tests.support.machines.clusters import (
     error_of,
     form_cluster,
     join,
-    load_image,
+    load_on_machines,
     new_token,
     states,
     wait_until_ready,
@@ -40,7 +40,7 @@ def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str
     a, b, worker, late = machines = [lab.add(name) for name in ("a", "b", "w", "late")]
     lab.env["PYBERNETES_TRANSPORT"] = transport
     form_cluster([a, b], [worker])
-    load_image(python_archive(), b, worker)
+    load_on_machines(python_archive(), b, worker)
     for machine in (b, worker):
         a.kubectl("apply", "-f-", stdin=token_user.manifest(machine.name, machine.name))
         until(lambda name=machine.name: count(a, name) > 0)
@@ -80,7 +80,7 @@ def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str
 def test_an_offline_machine_blocks_rotation_until_it_returns_or_is_removed(lab: Lab) -> None:
     a, b, c, worker = (lab.add(name) for name in ("a", "b", "c", "w"))
     form_cluster([a, b, c], [worker])
-    load_image(python_archive(), b, worker)
+    load_on_machines(python_archive(), b, worker)
     forged = ("pybernetes-rotation", "--from-literal=serial=9", "--from-literal=sealed=forged")
     a.kubectl("create", "secret", "generic", "-n", "kube-system", *forged)
     c.power_off()

@@ -10,7 +10,7 @@ import yaml
 from pybernetes.cluster import host_network
 from pybernetes.services.proxy.core import wire
 from tests.support import shell_image
-from tests.support.machines.clusters import RUNTIME, load_image
+from tests.support.machines.clusters import RUNTIME, load_on_machines
 from tests.support.machines.endpoints import PORT, Endpoint
 from tests.support.machines.namespaces import entered
 from tests.support.waiting import until
@@ -65,7 +65,7 @@ def pod(name, **more):
 def cluster(host, outside, *flags):
     """Start a cluster with a client pod, and a server pod behind a Service."""
     host.pybernetes("up", RUNTIME, *flags)
-    load_image(shell_image.archive(), host)
+    load_on_machines(shell_image.archive(), host)
     host.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(map(pod, ("client", "server"))))
     host.kubectl("expose", "pod/server", f"--port={PORT}", f"--external-ip={EXTERNAL_IP}")
     host.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")

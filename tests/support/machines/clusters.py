@@ -80,10 +80,10 @@ def wait_until_ready(through: Machine, *machines: Machine) -> None:
 
 def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
     """Load IMAGE on machines that are part of a cluster; `programs` of the host go into /bin."""
-    load_image(busybox_archive(programs), *machines)
+    load_on_machines(busybox_archive(programs), *machines)
 
 
-def load_image(archive: bytes, *machines: Machine) -> None:
+def load_on_machines(archive: bytes, *machines: Machine) -> None:
     """Load an image on machines that are part of a cluster."""
     for machine in machines:
         path = machine.directory / "image.tar"
