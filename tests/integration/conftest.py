@@ -60,13 +60,13 @@ def registry() -> Iterator[ImageRegistry]:
 def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None
 ) -> Iterator[LocalCluster]:
-    """A two-node cluster per runtime, with the Python image, and our libraries at /libraries.
+    """A two-node cluster per runtime, with the Python image, our /libraries and the host's /dev.
 
     The process runtime's cluster has three store members.
     """
     stores = 3 if request.param == "process" else 1
-    libraries = f"{sysconfig.get_path('platlib')}:/libraries:ro"
-    settings = {"stores": stores, "nodes": 2, "runtime": request.param, "mounts": libraries}
+    mounts = (f"{sysconfig.get_path('platlib')}:/libraries:ro", "/dev")
+    settings = {"stores": stores, "nodes": 2, "runtime": request.param, "mounts": mounts}
     with pyb_factory.in_processes(**settings) as up:
         local = LocalCluster.of(up.spec)
         provide_python_image(local)

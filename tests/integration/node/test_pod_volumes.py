@@ -316,9 +316,9 @@ def pvc_bytes(cluster: LocalCluster, name: str, figure: str) -> float:
 
 
 def test_metrics_cover_a_pvc_that_only_a_sidecar_mounts_at_a_relative_path(
-    cluster: LocalCluster, tmp_path: Path
+    cluster: LocalCluster,
 ) -> None:
-    create_local_pvc(cluster, "side", {"path": str(tmp_path)}, "1Mi")
+    create_local_pvc(cluster, "side", {"path": "/mnt"}, "1Mi")
     volumes = {"disk": {"persistentVolumeClaim": {"claimName": "side"}}}
     manifest = pod("side", "import time; time.sleep(600)", volumes, terminationGracePeriodSeconds=0)
     main = manifest["spec"]["containers"][0]
@@ -331,7 +331,7 @@ def test_metrics_cover_a_pvc_that_only_a_sidecar_mounts_at_a_relative_path(
 
     capacity = pvc_bytes(cluster, "side", "capacity")
     cluster.kubectl("delete", "pod", "side")
-    assert capacity == shutil.disk_usage(tmp_path).total
+    assert capacity == shutil.disk_usage(cluster.data_dir).total
 
 
 def test_metrics_of_a_block_pvc_have_only_the_size_of_its_device(
