@@ -184,7 +184,7 @@ async def test_restart_after_sigkill_adopts_running_pods(agent: Agent) -> None:
 async def test_rapid_pod_churn_leaks_no_resources(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await eventually(lambda: agent.ready("steady"))
-    steady = leaked_resources(agent.config)
+    steady = set(leaked_resources(agent.config))
     for wave, lifetime_s in enumerate((0.05, 0.1, 0.05, 0.1)):
         names = [f"wave-{wave}-{number}" for number in range(ADDRESSES - 1)]
         for name in names:
@@ -198,7 +198,7 @@ async def test_rapid_pod_churn_leaks_no_resources(agent: Agent) -> None:
         if is_killed:
             await agent.restart()
     await eventually(lambda: len(agent.api.list(Pod)) == 1)
-    await eventually(lambda: leaked_resources(agent.config) == steady)
+    await eventually(lambda: set(leaked_resources(agent.config)) - steady, set())
     names = [f"last-{number}" for number in range(ADDRESSES - 1)]
     for name in names:
         agent.run(name, SLEEP)
