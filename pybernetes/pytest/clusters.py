@@ -428,7 +428,7 @@ def _require_kept_settings(spec: ClusterSpec, settings: Mapping[str, Any]) -> No
 def mounts_setting(mounts: Mounts) -> str:
     """Return the argument `mounts` as a spec has it. Raises ValueError."""
     items = [mounts] if isinstance(mounts, str | os.PathLike) else mounts
-    text = ",".join(map(os.fspath, items))
+    text = ",".join(os.fspath(item) for item in items)
     with checking("mounts", text):
         return parse_mounts(text)
 

@@ -255,7 +255,8 @@ def test_a_cluster_with_the_same_path_in_another_namespace_stays(machine, home, 
     machine.start("unshare", namespaces, "sh", "-c", f"{set_up}; exec sleep 999")
     (pid,) = until(lambda: machine.attempt("pgrep", "-fx", "sleep 999").stdout.split())
     twin = Cluster(machine, home / "data", ("nsenter", f"-t{pid}", namespaces, *user))
-    twin.run("pybernetes", "up", PROCESS, "--images=never")  # its mounts hide an image's archive
+    # Its mounts hide an image's archive.
+    twin.run("pybernetes", "up", PROCESS, "--images=never", "--accept-gap=network-policy")
     twin.start_pods(pod())
     cluster = Cluster(machine, twin.data_dir, user)
 

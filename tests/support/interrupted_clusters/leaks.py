@@ -13,6 +13,7 @@ from .sandbox import CGROUPS, MEMORY_DIRECTORIES
 
 INIT = 1
 PF_EXITING = 0x4
+FORWARDING_TABLE = "pybernetes-forwarding"
 NETWORK_QUERIES = "link\naddress\nroute show table all\nrule\n"
 KEPT_IN_HOME = (".cache", ".local/share/pybernetes/images")
 """Caches, which all of a user's clusters share."""
@@ -59,6 +60,8 @@ def kernel_objects() -> set[str]:
 
 def _firewall() -> Iterator[str]:
     for entry in json.loads(_output("nft", "--json", "list", "ruleset"))["nftables"]:
+        if entry.get("table", {}).get("name") == FORWARDING_TABLE:
+            del entry["table"]["handle"]  # all clusters share this table, and each replaces it
         yield f"nft {entry}"
     legacy_tables = Path("/proc/net/ip_tables_names")
     if legacy_tables.exists() and legacy_tables.read_text():
