@@ -129,14 +129,7 @@ class Clusters:
         _require_choice("runtime", runtime, RUNTIMES)
         _require_choice("images", images, IMAGES)
         require_bool("strict", strict)
-        for name, size, parse_size in (
-            ("node_cpu", node_cpu, node_size.cpu_milli),
-            ("node_memory", node_memory, node_size.memory_kib),
-        ):
-            with checking(name, str(size)):
-                is_size_set = bool(parse_size(str(size)))
-                if is_size_set and not nodes:
-                    raise ValueError("does not apply to simulated nodes; see simulated_config")
+        _require_node_size(node_cpu, node_memory, nodes=nodes)
         version, gates = self._parse_release(kubernetes_version, feature_gates)
         settings: dict[str, Any] = {
             "nodes": nodes,
@@ -431,6 +424,17 @@ def mounts_setting(mounts: Mounts) -> str:
     text = ",".join(os.fspath(item) for item in items)
     with checking("mounts", text):
         return parse_mounts(text)
+
+
+def _require_node_size(cpu: str | float, memory: str | int, *, nodes: int) -> None:
+    for name, size, parse_size in (
+        ("node_cpu", cpu, node_size.cpu_milli),
+        ("node_memory", memory, node_size.memory_kib),
+    ):
+        with checking(name, str(size)):
+            is_size_set = bool(parse_size(str(size)))
+            if is_size_set and not nodes:
+                raise ValueError("does not apply to simulated nodes; see simulated_config")
 
 
 def _require_choice(name: str, value: str, choices: Sequence[str]) -> None:

@@ -38,6 +38,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/console/live.py": "the shared model: its views raise the error",
     "pybernetes/console/mirror.py": "one watch: the error is logged and becomes its views' 500",
     "pybernetes/console/page.py": "one channel: the error is logged and becomes a 500",
+    "pybernetes/engine/shim/command_server.py": "one command: its client reports the error",
     "pybernetes/pytest/event_reader.py": "the error becomes a note, and must fail no test",
     "pybernetes/pytest/waiting.py": "a failed diagnosis is reported beside the timeout",
     "pybernetes/transport/call.py": "a caller's deserializer: the error becomes the status",

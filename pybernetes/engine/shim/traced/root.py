@@ -219,7 +219,7 @@ class Root:
             path += b"/" + name
             host_path = self.mounts.get(path, host_path.rstrip(b"/") + b"/" + name) or b"/"
             try:
-                status = os.lstat(host_path)
+                status = self._lstat_if_public(path, host_path, thread)
             except FileNotFoundError:
                 if not any(names_left):  # only the last name is missing
                     return ResolvedFile(path, host_path, None)
@@ -227,9 +227,6 @@ class Root:
                     raise
                 status = None
                 continue
-            # The set-up, which has no process yet, covers such a path if a mount point is below it.
-            if self.host_mounts and thread.pid and self.is_private(path, status):
-                raise failure(errno.EACCES)
             if S_ISDIR(status.st_mode):
                 continue
             if S_ISLNK(status.st_mode) and follows_this_name:
@@ -250,6 +247,14 @@ class Root:
         # `start` may itself be a magic link.
         is_descriptor = S_ISDIR(status.st_mode) and bool(MAGIC_LINK.fullmatch(path))
         return ResolvedFile(path, host_path, status, is_descriptor)
+
+    def _lstat_if_public(self, path: bytes, host_path: bytes, thread: Thread) -> os.stat_result:
+        """Return a file's status. Raises OSError, also for a private file of the host."""
+        status = os.lstat(host_path)
+        # The set-up, which has no process yet, covers such a path if a mount point is below it.
+        if self.host_mounts and thread.pid and self.is_private(path, status):
+            raise failure(errno.EACCES)
+        return status
 
     def _real_name_in_proc(self, name: bytes, names_left: list[bytes], thread: Thread) -> bytes:
         """Translate the names in /proc that would mean the tracer or the host's init."""

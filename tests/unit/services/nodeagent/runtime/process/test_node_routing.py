@@ -18,7 +18,7 @@ from pybernetes.services.nodeagent.runtime.process import network
 from pybernetes.services.nodeagent.runtime.process.veth import BridgePort, OuterEnd, RoutedLink
 from tests.support.own_network import own_network
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = pytest.mark.needs("root", "ip")
 
 BRIDGE = "br0"
 GATEWAY = IPv4Interface("10.0.0.1/16")
