@@ -15,6 +15,11 @@ ABI: Final = "abi/4.0"
 """The first policy version that has the rule `userns`."""
 
 
+def supports_profile() -> bool:
+    """Return whether AppArmor is new enough for the `userns` rule that the profile uses."""
+    return os.path.exists(f"{DIRECTORY}/{ABI}")
+
+
 def file_for(script: str) -> str:
     """Return the file for the profile of a script's real path."""
     return f"{DIRECTORY}/pybernetes-{zlib.crc32(os.fsencode(script)):08x}"

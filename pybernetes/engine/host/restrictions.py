@@ -4,7 +4,6 @@ import os
 from typing import Final
 
 from pybernetes import own_process
-from pybernetes.formats import apparmor_profiles
 from pybernetes.linux import apparmor, is_gvisor
 from pybernetes.linux.files import read_if_present
 from pybernetes.linux.pids import read_status
@@ -78,8 +77,6 @@ def with_profile(cause: Restriction) -> Restriction:
     """
     if cause != host_restrictions.APPARMOR or not own_process.is_claimed:
         return cause
-    # This file exists if AppArmor is new enough for the `userns` rule that the profile uses.
-    has_profile_abi = os.path.exists(f"{apparmor_profiles.DIRECTORY}/{apparmor.ABI}")
-    if has_profile_abi and (script := own_process.script()):
+    if apparmor.supports_profile() and (script := own_process.script()):
         return cause._replace(fix=apparmor.command_for(script) + host_restrictions.THEN_RESTART)
     return cause
