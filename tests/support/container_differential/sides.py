@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from pybernetes.contracts.gaps import Gap
 from pybernetes.testing.ports import free_port
 from tests.support import odd_hosts
 from tests.support.data_histories.clusters import user_of
@@ -58,6 +59,8 @@ def cluster_with_images(
         if mode == "traced":
             prefix = (*IMITATED, "--only-user-namespaces", *prefix)
         flags = ("--nodes=1", f"--api-port={free_port()}", f"--owner={os.getpid()}")
+        if mode == "traced":  # the comparison knows what such a node cannot enforce
+            flags = (*flags, f"--accept-gap={','.join(Gap)}")
         stack.callback(run, *prefix, program, "down", "--purge")
         run(*prefix, program, "up", *user.flags, *flags, *extra_flags)
         run(*prefix, program, "load", user.home / "images.tar")
