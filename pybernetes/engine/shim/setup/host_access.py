@@ -17,7 +17,6 @@ from contextlib import suppress
 
 from pybernetes.linux import landlock
 from pybernetes.linux.landlock import Rule
-from pybernetes.linux.mounting import is_below
 
 from ...spec import Spec
 
@@ -58,9 +57,10 @@ def find_private(top: str) -> Iterator[str]:
 
 def read_rules(spec: Spec, *, private: Collection[str] = ()) -> Iterator[Rule]:
     """Yield the Landlock rules for the host's files that a container sees, less `private`."""
-    excluded = [*spec.hidden, *spec.masked, *private, "/dev"]
+    excluded = {*spec.hidden, *spec.masked, *private, "/dev"}
+    ancestors = {ancestor for path in excluded for ancestor in _ancestors(path)}
     for top in ("/", *spec.shared):
-        for path in _paths_around(top, excluded):
+        for path in _paths_around(top, excluded, ancestors):
             yield Rule(path, landlock.READ)
 
 
@@ -81,14 +81,24 @@ def confine_plain(spec: Spec, *, is_command: bool) -> Spec:
     return spec._replace(env={"HOME": spec.scratch, "TMPDIR": spec.scratch, **spec.env})
 
 
-def _paths_around(top: str, excluded: Collection[str]) -> Iterator[str]:
-    """Yield the fewest paths that hold everything in `top` but the excluded paths."""
-    inside = [path for path in excluded if is_below(path, top)]
-    if not inside:
+def _paths_around(top: str, excluded: set[str], ancestors: set[str]) -> Iterator[str]:
+    """Yield the fewest paths that hold everything in `top` but the excluded paths.
+
+    `ancestors` are the directories above those paths.
+    """
+    if top in excluded:
+        return
+    if top not in ancestors:
         yield top
-    elif top not in inside:
-        for entry in _entries(top):
-            yield from _paths_around(entry.path, inside)
+        return
+    for entry in _entries(top):
+        yield from _paths_around(entry.path, excluded, ancestors)
+
+
+def _ancestors(path: str) -> Iterator[str]:
+    while (parent := os.path.dirname(path)) != path:
+        yield parent
+        path = parent
 
 
 def _entries(directory: str) -> list[os.DirEntry[str]]:
