@@ -58,9 +58,9 @@ def cluster_with_images(
             prefix = (*odd_hosts.prepare(host, user.home), *prefix)
         if mode == "traced":
             prefix = (*IMITATED, "--only-user-namespaces", *prefix)
-        flags = ("--nodes=1", f"--api-port={free_port()}", f"--owner={os.getpid()}")
+        flags = ["--nodes=1", f"--api-port={free_port()}", f"--owner={os.getpid()}"]
         if mode == "traced":  # the comparison knows what such a node cannot enforce
-            flags = (*flags, f"--accept-gap={','.join(Gap)}")
+            flags.append(f"--accept-gap={','.join(Gap)}")
         stack.callback(run, *prefix, program, "down", "--purge")
         run(*prefix, program, "up", *user.flags, *flags, *extra_flags)
         run(*prefix, program, "load", user.home / "images.tar")
