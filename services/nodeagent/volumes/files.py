@@ -316,6 +316,7 @@ def _prepare_empty_dir(
 ) -> None:
     """Create an emptyDir, and mount memory on it if its medium says so and the agent is root."""
     if not directory.is_dir():
+        directory.unlink(missing_ok=True)  # a symlink to the host's memory, from before a `down`
         # The directory gets its name last, so that it never exists with the wrong mode or group.
         temporary = directory.with_name(_UNFINISHED_PREFIX + directory.name)
         temporary.mkdir(parents=True, exist_ok=True)

@@ -77,7 +77,9 @@ def test_an_edit_reaches_a_pod_and_survives_a_restart_and_a_prune(project, is_fu
     mode = request.node.callspec.params["project"]
     if mode != "root":
         create(project.user.home / "data", project.user.networks)
-    flags = ("--runtime=process", f"--owner={os.getpid()}", *([] if is_full else ["--images=auto"]))
+    flags = ["--runtime=process", f"--owner={os.getpid()}"]
+    if not is_full:
+        flags += ["--images=auto", "--accept-gap=user-ids"]
     project.run("up", *flags)
     project.write(APPLICATION)
     (message := project.context / "message").write_text("one\n")
